@@ -53,6 +53,8 @@ export const defaultHostLimits = {
    * blocks commands and converts the rest in one final round.
    */
   buildLastRoundMax: 64,
+  /** The number of entries that one step of a sweep rewrites. Commands wait for a step, which takes about 2 ms. */
+  sweepStepEntries: 256,
   /** The longest timeout that a caller can request. */
   remainingMsMax: 3_600_000,
   /** How many calls to other peers can wait in the outbox. A command that would send more gets `Busy`. */

@@ -8,7 +8,6 @@ import {
   type OldStateBackup,
   type StateMeta
 } from '@instar/core'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
 import type { ConfigValues } from './definition/config.js'
 import { CallRunner } from './call/call-runner.js'
 import { DeadlineScheduler } from './deadlines.js'
@@ -20,13 +19,15 @@ import type { ServedVersionsConfig } from './code/served-version-registry.js'
 import { ConfigResolver } from './code/config-resolver.js'
 import { resolveHostLimits } from './default-limits.js'
 import type {
+  ConversionStatus,
   EncodedCallResult,
   FacadeDescription,
   HostCallRequest,
   HostRuntimeInit,
   HostRuntimeLimits,
   HostRuntimeStats,
-  InPlaceSwitchResult
+  InPlaceSwitchResult,
+  NextHost
 } from './host-types.js'
 import { createSinglePeerMembership, encodeNetworkMembers, MembershipSnapshot } from './members.js'
 import { createHostStateComponents, type BackgroundWorkContext, type HostStateComponents } from './open-state.js'
@@ -34,18 +35,27 @@ import { applyHostPlanToState } from './open/apply-plan.js'
 import {
   findDiskOrSystemError,
   flushLogToTables,
+  openStateCopy,
   openStateDatabase,
   toStateBuildError,
   toStateDatabaseError
 } from './state/database.js'
-import { type LoadedCode, loadHostPlanCode, loadUpgradeStepCode, ModuleCache } from './code/load-code.js'
+import {
+  type LoadedCode,
+  loadHostPlanCode,
+  loadInPlaceCode,
+  loadUpgradeStepCode,
+  ModuleCache
+} from './code/load-code.js'
 import { putMetaRecord } from './state/meta.js'
 import { toKeySpacePrefix } from './state/key-spaces.js'
 import { startRollbackCompatibilityCheck } from './open/rollback-read-check.js'
 import { estimateStateSizeBytes, listOldStatesWithSizes } from './state/state-sizes.js'
 import { planIndexPreparation, planStatePreparation, UpgradeStatePreparation } from './build/state-preparation.js'
 import { ProgramClient } from './call/program-client.js'
-import { copyState, type CopiedState, type StateCopyProgress, type StateSampleLimits } from './rehearse/copy-state.js'
+import { WrittenKeyLog } from './build/written-keys.js'
+import { findInPlaceCode } from './build/in-place-mapping.js'
+import { ConvertingDatabase } from './conversion/converting-database.js'
 import { listPreservedResults, type PreservedResult } from './rehearse/preserved-results.js'
 import { WriteLayer } from './state/write-layer.js'
 import type { DeadLetterControl } from './outbox/dead-letter-queue.js'
@@ -54,7 +64,6 @@ import type { TimerControl } from './timers/timers.js'
 import { planInPlaceSwitch } from './open/in-place-switch.js'
 import { listStatesToSetAside } from './state/set-aside.js'
 import { maintainsListedIndexes } from './open/reconcile-collections.js'
-import type { IndexDefinition } from './collections/indexes.js'
 
 /**
  * Runs the object and its simulation objects. It contains no sockets and no code for talking to the parent process. Call `load`, then
@@ -75,8 +84,8 @@ export class HostRuntime {
   #serving: HostStateComponents | undefined
   #members: MembershipSnapshot
   #preparation: UpgradeStatePreparation | undefined
+  #written: WrittenKeyLog | undefined
   #stopRollbackCheck: (() => void) | undefined
-  readonly #copies = new Set<{ readonly stop: () => void; readonly done: Promise<unknown> }>()
   #draining = false
   #closed = false
 
@@ -141,12 +150,13 @@ export class HostRuntime {
    * @throws InstarError StateDamaged, WrongNetwork, DataDirectoryInUse, DiskFull, TransformFailed, TransformTimeout, Stopped
    */
   async open(signal: AbortSignal): Promise<StateMeta> {
-    const { stateDirectory: directory, openState, now, onProgress } = this.#init
+    const { stateDirectory: directory, openState, isCopy, now, onProgress } = this.#init
     const code = this.#code
     invariant(code !== undefined, 'a host loads its code before it opens its state')
     invariant(this.#serving === undefined && !this.#closed, 'a host opens its state once')
     const patience = { ms: this.#limits.lockedMsMax, signal }
-    const db = await (openState?.(directory) ?? openStateDatabase(directory, { patience }))
+    const openLevel = openState ?? (isCopy === true ? openStateCopy : () => openStateDatabase(directory, { patience }))
+    const db = ConvertingDatabase.from(await openLevel(directory))
     try {
       onProgress({ stage: 'opened' })
       const meta = await applyHostPlanToState({
@@ -155,6 +165,8 @@ export class HostRuntime {
         directory,
         plan: this.#plan,
         code,
+        load: this.#modules.importOnce,
+        isRehearsed: isCopy === true,
         signal,
         nowMs: now()
       })
@@ -189,7 +201,7 @@ export class HostRuntime {
   async takeOver(next: HostPlan): Promise<InPlaceSwitchResult | undefined> {
     const serving = this.#openStateIfAccepting()
     if (serving === undefined || !listPlanModules(next).every(ref => this.#modules.has(ref))) return undefined
-    const { simulations, store, leftOvers, builds } = serving
+    const { simulations, store, leftOvers, builds, sweeper } = serving
     // Require a new process if this one can no longer write the state.
     if (store.broken) return undefined
     // A configuration change needs a new process, because modules may hold connections that were opened with the old configuration.
@@ -216,6 +228,7 @@ export class HostRuntime {
       return { meta: nextMeta, pauseMs: performance.now() - begunMs }
     })
     if (taken === undefined) return undefined
+    if (next.object.version !== this.#plan.object.version) this.noteWrites(false)
     this.#plan = next
     this.#code = loaded
     this.#calls.abortTimerFlows()
@@ -223,6 +236,7 @@ export class HostRuntime {
     this.#checkOldClassCanRead(serving, loaded)
     builds.start()
     leftOvers.clean()
+    sweeper.start()
     return taken
   }
 
@@ -234,7 +248,7 @@ export class HostRuntime {
   async keepStates(stay: readonly number[] | 'all'): Promise<readonly OldStateBackup[] | undefined> {
     const serving = this.#openStateIfAccepting()
     if (serving === undefined) return undefined
-    const { db, store, simulations, leftOvers } = serving
+    const { db, store, simulations, leftOvers, sweeper } = serving
     await this.#lane.runExclusive(async () => {
       const { meta } = simulations
       const kept = meta.kept?.filter(each => stay === 'all' || stay.includes(each.generation))
@@ -242,6 +256,7 @@ export class HostRuntime {
       if (this.#draining || kept === undefined || kept.length === meta.kept?.length) return
       await simulations.storeMeta({ ...meta, kept }, store)
       leftOvers.clean()
+      sweeper.start()
     })
     if (!leftOvers.isRunning && listStatesToSetAside(simulations.meta).length > 0) leftOvers.clean()
     return listOldStatesWithSizes(simulations.meta, spaces => estimateStateSizeBytes(db, spaces))
@@ -284,31 +299,46 @@ export class HostRuntime {
   }
 
   /**
-   * Builds an upgrade's new state in advance while calls continue, which shortens the pause during the upgrade (§8). This works for
-   * entry-by-entry transforms whose code is already loaded, and for new indexes. If a call changes an entry after the build, `close`
-   * converts that entry later. Resolves immediately if there is nothing to prepare.
-   *
-   * @param indexes the indexes of the next version
-   * @param signal aborting this signal discards the new state
-   * @throws InstarError TransformFailed
+   * Begins anew to note the keys that commands write, or stops that. Call it before a rehearsal copies the state. Returns whether the host
+   * notes them.
    */
-  async prepare(next: HostPlan, indexes: readonly IndexDefinition[], signal: AbortSignal): Promise<void> {
-    const serving = this.#serving
-    const steps = next.steps.filter(each => each.from >= (serving?.simulations.meta.current ?? Infinity))
+  noteWrites(isOn: boolean): boolean {
+    const serving = isOn ? this.#openStateIfAccepting() : undefined
+    this.#written?.stop()
+    this.#written =
+      serving && new WrittenKeyLog(serving.store, toKeySpacePrefix(serving.simulations.meta.spaces.object))
+    return serving !== undefined
+  }
+
+  /**
+   * Does the long work of the next switch while calls continue, which shortens its pause (§8). That is an entry-by-entry transform, a new
+   * index, or the conversion of swept entries back to their old form. If a call changes an entry after the build, `close` converts that
+   * entry later. Resolves immediately if there is nothing to prepare.
+   *
+   * @param signal aborting this signal discards the new state
+   * @throws InstarError TransformFailed, BundleLoadFailed
+   */
+  async prepare({ plan: next, indexes, isRehearsed }: NextHost, signal: AbortSignal): Promise<void> {
+    const serving = this.#openStateIfAccepting()
+    if (serving === undefined) return
+    await serving.sweeper.suspend()
+    if (next.rollBack !== undefined) return this.#prepareRollback(serving, next, signal)
+    const steps = next.steps.filter(each => each.from >= serving.simulations.meta.current)
     const step = planLeavesStateUnchanged({ steps }) ? steps.at(-1) : steps[0]
-    if (serving === undefined || this.#draining || step === undefined || next.rollBack !== undefined) return
+    if (step === undefined) return
     // A duplicate in a restored unique index must not fail the upgrade. The next host sets it aside.
     if (step.restoresCollections === true) return
     if (this.#preparation?.isFor(step) !== true) {
       const code =
         step.transform === 'entries' &&
-        this.#modules.has(step) &&
+        (this.#modules.has(step) || indexes !== undefined) &&
         (await loadUpgradeStepCode(step, this.#modules.importOnce))
       await this.#preparation?.abandon()
       const [{ meta }, { random }] = [serving.simulations, this.#init]
+      const written = isRehearsed === true ? this.#written : undefined
       const work = code
-        ? planStatePreparation(meta, step, code, random)
-        : planIndexPreparation(meta, planLeavesStateUnchanged({ steps }) ? indexes : [], random)
+        ? planStatePreparation(meta, step, { ...code, inPlace: findInPlaceCode(next, step, code) }, random, written)
+        : planIndexPreparation(meta, planLeavesStateUnchanged({ steps }) ? (indexes ?? []) : [], random)
       this.#preparation =
         work && new UpgradeStatePreparation({ ...this.#init, ...this.#backgroundWork, ...serving, step, work })
     }
@@ -329,34 +359,19 @@ export class HostRuntime {
     }
   }
 
-  /**
-   * Copies the current state into a new directory. Calls continue, because the copy works in small parts with pauses. `drain` and `close`
-   * stop the copy and leave an incomplete directory.
-   *
-   * @throws InstarError Stopped, DiskFull, StateDamaged
-   */
-  async copyState(to: string, options: StateCopyOptions): Promise<CopiedState> {
-    const { stateDirectory: from } = this.#init
-    if (this.#serving === undefined || this.#draining)
-      throw new InstarError('Stopped', 'The host does not serve calls now, so it cannot copy its state.')
-    const stopping = new AbortController()
-    const copying = copyState({
-      ...this.#serving,
-      calls: this.#backgroundWork.calls,
-      from,
-      to,
-      onProgress: options.onProgress,
-      sample: options.sample,
-      signal: AbortSignal.any([stopping.signal, options.signal])
-    }).catch((error: unknown) => {
-      options.signal.throwIfAborted()
-      throw stopping.signal.aborted
-        ? new InstarError('Stopped', 'The host was stopped while it copied its state.', { cause: error })
-        : toStateDatabaseError(error, to)
-    })
-    const copy = { stop: () => stopping.abort(), done: copying.catch(() => undefined) }
-    this.#copies.add(copy)
-    return copying.finally(() => this.#copies.delete(copy))
+  /** Resumes the background work that `prepare` and `settle` have suspended. Call it if the switch does not happen. */
+  resumeAfterFailedSwitch(): void {
+    this.#openStateIfAccepting()?.sweeper.resume()
+  }
+
+  /** Describes the derived upgrades whose entries do not all have their new form yet. */
+  async describeConversions(): Promise<readonly ConversionStatus[]> {
+    return (await this.#openStateIfAccepting()?.sweeper.describe()) ?? []
+  }
+
+  /** Resolves when no sweep is running. */
+  swept(): Promise<void> {
+    return this.#serving?.sweeper.settled ?? Promise.resolve()
   }
 
   /**
@@ -365,6 +380,8 @@ export class HostRuntime {
    */
   async settle(): Promise<void> {
     try {
+      // Calls would otherwise wait for the sweep's compaction.
+      await this.#serving?.sweeper.suspend()
       if (this.#serving !== undefined && !this.#closed) await flushLogToTables(this.#serving.db)
     } catch (error) {
       this.#init.log.warn(
@@ -381,7 +398,6 @@ export class HostRuntime {
    */
   async drain(deadlineMs: number): Promise<{ readonly cut: number }> {
     this.#draining = true
-    for (const copy of this.#copies) copy.stop()
     // Stop sending. The next host sends the calls that are left in the outbox.
     this.#serving?.outbox.stop()
     this.#calls.notifyStop()
@@ -408,15 +424,12 @@ export class HostRuntime {
     this.#stopRollbackCheck?.()
     this.#serving?.outbox.stop()
     const built = this.#serving?.builds.stop()
-    const cleaned = this.#serving?.leftOvers.stop()
+    const swept = this.#serving?.sweeper.suspend()
+    const cleaned = swept?.then(() => this.#serving?.leftOvers.stop())
     this.#calls.abortAll()
     await this.#calls.settled(this.#serving)
     await built
     await cleaned
-    for (const copy of this.#copies) {
-      copy.stop()
-      await copy.done
-    }
     await this.#preparation?.finish()
     this.#deadlines.stop()
     this.#program.close()
@@ -454,6 +467,23 @@ export class HostRuntime {
     return this.#draining || this.#closed ? undefined : this.#serving
   }
 
+  async #prepareRollback(
+    { simulations, sweeper }: HostStateComponents,
+    next: HostPlan,
+    signal: AbortSignal
+  ): Promise<void> {
+    const step = next.reverse?.find(each => each.from === simulations.meta.current)
+    if (step === undefined) return
+    const upgrade = { ...step, version: step.from }
+    const code = await loadInPlaceCode(upgrade, this.#modules.importOnce)
+    try {
+      if (code !== undefined) await sweeper.rewind({ ...upgrade, code }, signal)
+    } catch (error) {
+      const fault = findDiskOrSystemError(error)
+      throw fault === undefined ? error : toStateBuildError(fault, this.#init.stateDirectory)
+    }
+  }
+
   #syncMembersTimer(): void {
     if (!this.#members.isKnown) return
     const membersHook = this.#code?.object.onMembersChanged
@@ -465,7 +495,7 @@ export class HostRuntime {
   }
 
   /** Creates the components that use the open database, such as the outbox and the timers, and starts their background work. */
-  async #startServing(db: BinaryLevelDatabase, code: LoadedCode, meta: StateMeta): Promise<void> {
+  async #startServing(db: ConvertingDatabase, code: LoadedCode, meta: StateMeta): Promise<void> {
     const isPreparing = (space: string): boolean => this.#preparation?.isBuilding(space) === true
     this.#serving = await createHostStateComponents(
       db,
@@ -474,13 +504,15 @@ export class HostRuntime {
       this.#backgroundWork,
       isPreparing
     )
-    const { builds, outbox, timers, leftOvers } = this.#serving
+    const { builds, outbox, timers, leftOvers, sweeper } = this.#serving
     this.#checkOldClassCanRead(this.#serving, code)
     builds.start()
+    if (this.#init.isCopy === true) return
     outbox.start()
     timers.start()
     this.#syncMembersTimer()
     leftOvers.clean()
+    sweeper.start()
   }
 
   /**
@@ -503,15 +535,6 @@ export class HostRuntime {
       }
     })
   }
-}
-
-/** The options of `HostRuntime.copyState`: a signal that cancels the copy, a progress callback, and optional size limits. */
-export interface StateCopyOptions {
-  readonly signal: AbortSignal
-  /** Called after each batch of the state has been copied. */
-  readonly onProgress: (progress: StateCopyProgress) => void
-  /** If set, the copy of a large state has only a sample of its entries. */
-  readonly sample?: StateSampleLimits | undefined
 }
 
 /** Combines the code and the `meta` record that this host serves. `onTrial` is true if the plan still allows a rollback. */

@@ -1,11 +1,11 @@
 import type { CallErrorCode, FailedCall, CodeRef, ErrorCode, HostPlan, InstarError, StateMeta } from '@instar/core'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
 import type { ServedMethod } from './codec/served-contract.js'
 import type { Method, MethodKind } from './contract/contract.js'
 import type { DeadlineScheduler } from './deadlines.js'
 import type { ConfigValues } from './definition/config.js'
 import type { HttpFailed } from './definition/call-refusal.js'
 import type { MembershipSnapshot } from './members.js'
+import type { StateDatabase } from './state/database.js'
 import type { QueryReadSet } from './state/read-set.js'
 import type { defaultHostLimits } from './default-limits.js'
 import type { IndexDefinition } from './collections/indexes.js'
@@ -26,7 +26,9 @@ export interface HostRuntimeInit {
   /** The directory of the state database (LevelDB). It is created if it is missing. No other process can open it at the same time. */
   readonly stateDirectory: string
   /** Replaces the function that opens the database. Tests use it to simulate disk failures. */
-  readonly openState?: (directory: string) => Promise<BinaryLevelDatabase>
+  readonly openState?: (directory: string) => Promise<StateDatabase>
+  /** Set if the state is a copy from `shareDatabase`. The host then sends no queued calls, and does no housekeeping. */
+  readonly isCopy?: boolean
   /** Calls another peer and returns the encoded result, or throws a CallError. */
   readonly outgoing: (call: OutgoingCall) => Promise<Uint8Array>
   /** The system time, in milliseconds since 1970. */
@@ -74,6 +76,28 @@ export interface HostRuntimeInit {
 /** Progress of a new state that is built while the object serves calls. */
 export interface TwinBuildProgress extends StateBuildProgress {
   readonly revision: number
+}
+
+/** A derived upgrade whose entries do not all have their new form yet. */
+export interface ConversionStatus {
+  readonly version: number
+  readonly collections: readonly string[]
+  /**
+   * `sweeping` and `reverting` move the cursor forward and back. Otherwise the sweep waits: for the end of a `trial`, for the `retained`
+   * previous state to expire, for free space on the `disk`, or for other work (`queued`).
+   */
+  readonly phase: 'sweeping' | 'reverting' | 'trial' | 'retained' | 'disk' | 'queued'
+  /** The estimated share of the data that has its new form, from 0 to 1. It is 0 only if no entry has been swept. */
+  readonly share: number
+}
+
+/** What a host must know to prepare the switch to its successor. */
+export interface NextHost {
+  readonly plan: HostPlan
+  /** The indexes of the next version. Undefined if it has no collections. */
+  readonly indexes?: readonly IndexDefinition[] | undefined
+  /** Set if a rehearsal of this upgrade has passed, and has begun after the last call of `noteWrites`. */
+  readonly isRehearsed?: boolean
 }
 
 /** The result of switching a running host to another plan. */

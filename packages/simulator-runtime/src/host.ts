@@ -1,5 +1,6 @@
 export type {
   CompletedOutgoingCall,
+  ConversionStatus,
   EncodedCallResult,
   FacadeDescription,
   HostCallRequest,
@@ -7,6 +8,7 @@ export type {
   HostStartupProgress,
   HttpExchange,
   InPlaceSwitchResult,
+  NextHost,
   OutboxStats,
   OutgoingCall,
   SimulationObjectFailure,
@@ -15,9 +17,8 @@ export type {
 } from './host-types.js'
 export { isUnawaitedCallError } from './call/pending-flow-calls.js'
 export { encodeNetworkMembers, type MemberWithGroups } from './members.js'
-export { HostRuntime, type StateCopyOptions } from './host-runtime.js'
-export type { CopiedState, StateCopyProgress, StateSampleLimits } from './rehearse/copy-state.js'
-export type { EntryReplayResult } from './rehearse/replay-entries.js'
+export { HostRuntime } from './host-runtime.js'
+export type { EntryReplayResult, StateSampleLimits } from './rehearse/replay-entries.js'
 export {
   TransformRehearsal,
   type TransformRehearsalInit,
@@ -67,6 +68,7 @@ export {
   prepareStateExportPath,
   type SetAsideData
 } from './state/set-aside.js'
+export { checkpointsFolderName } from './state/checkpoints.js'
 export { listOldStatesWithSizes } from './state/state-sizes.js'
 export { collectReferencedKeySpaces } from './state/key-spaces.js'
 export { callGrpcUnary, http2SessionMegabytesMax, requestGrpcHealth, startGrpcSession } from './call/grpc-client.js'

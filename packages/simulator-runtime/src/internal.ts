@@ -21,7 +21,7 @@ export { readMetaRecord } from './state/meta.js'
 export { stripKeySpacePrefix, toKeySpacePrefix } from './state/key-spaces.js'
 export type { StateAccess } from './state/access.js'
 export { type ByteKey, byteKeyToBuffer, mergeLayerEntries, WriteLayer } from './state/write-layer.js'
-export { PrefixedStateView, toDecodedStateValue, toPrefixUpperBound } from './state/view.js'
+export { PrefixedStateView, toDecodedStateValue, toPrefixKeyRange, toPrefixUpperBound } from './state/view.js'
 export { mergeExampleConfigs } from './testing/example-config.js'
 export {
   areSameContracts,
@@ -29,7 +29,8 @@ export {
   isStatePreservingVersion,
   type TestVersions
 } from './testing/test-plans.js'
-export type { BinaryLevelDatabase } from '@instar/disk/level'
+export { ConvertingDatabase } from './conversion/converting-database.js'
+export { iterateEntryChunks, iterateStoredEntries } from './state/merged-entries.js'
 export { encodeNetworkMembers, MembershipSnapshot, placeholderPeerId, type ClassMembers } from './members.js'
 export { isUnawaitedCallError, suppressUnhandledCallRejection } from './call/pending-flow-calls.js'
 export { assertValidQueuedCall, createContractStub, wrapPeerCallError } from './call/peer-calls.js'

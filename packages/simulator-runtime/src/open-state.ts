@@ -1,8 +1,9 @@
-import type { BinaryLevelDatabase } from '@instar/disk/level'
 import type { HostComponents } from './call/request-environment.js'
 import { SessionTable } from './sessions/sessions.js'
 import { ServedVersionRegistry, type ServedVersionsConfig } from './code/served-version-registry.js'
 import type { HostRuntimeInit, HostRuntimeLimits, SimulationObjectFailure } from './host-types.js'
+import { ConversionSweeper } from './build/conversion-sweeper.js'
+import type { ConvertingDatabase } from './conversion/converting-database.js'
 import { toStateWriteError } from './state/database.js'
 import { UnusedStateCleaner } from './state/unused-state-cleaner.js'
 import { Outbox } from './outbox/outbox.js'
@@ -14,7 +15,8 @@ import { WatchedQueryTracker } from './watch/watched-queries.js'
 
 /** The open database of a host, and the components that use it. */
 export interface HostStateComponents extends HostComponents {
-  readonly db: BinaryLevelDatabase
+  readonly db: ConvertingDatabase
+  readonly sweeper: ConversionSweeper
   readonly builds: TwinStateBuilder
   readonly leftOvers: UnusedStateCleaner
   readonly watched: WatchedQueryTracker
@@ -31,7 +33,7 @@ export type BackgroundWorkContext = Pick<TwinStateBuilderInit, 'lane' | 'deadlin
  * @param isPreparing whether a key space holds the next upgrade's new state, which is still being built
  */
 export async function createHostStateComponents(
-  db: BinaryLevelDatabase,
+  db: ConvertingDatabase,
   first: ServedVersionsConfig,
   init: HostRuntimeInit,
   building: BackgroundWorkContext,
@@ -54,9 +56,9 @@ export async function createHostStateComponents(
     onBroken,
     onStored: layer => watched.invalidateWritten(layer)
   })
-  const onChange = (): void => {
+  const onChange = (hasChangedVersions: boolean): void => {
     leftOvers.protectListedStates()
-    watched.invalidateAll()
+    if (hasChangedVersions) watched.invalidateAll()
   }
   const simulations = new ServedVersionRegistry({ ...first, onFailed, onChange })
   const watched: WatchedQueryTracker = new WatchedQueryTracker({
@@ -94,8 +96,16 @@ export async function createHostStateComponents(
       lane.runExclusive(() => simulations.storeMeta(clearUniqueWritesMark(simulations.meta, space), store)),
     isBuilding: space => builds.isBuilding(space) || isPreparing(space)
   })
+  const sweeper = new ConversionSweeper({
+    ...init,
+    ...building,
+    db,
+    store,
+    simulations,
+    onFinished: () => leftOvers.clean()
+  })
   const outbox = await Outbox.load({ ...init, store, limits, deadlines, meta: () => simulations.meta })
   const sessions = await SessionTable.load(db, limits, meta.current)
   const timers = new TimerManager({ ...init, store, lane, meta: () => simulations.meta })
-  return { db, store, sessions, simulations, builds, outbox, timers, leftOvers, watched }
+  return { db, store, sessions, simulations, builds, outbox, timers, leftOvers, watched, sweeper }
 }

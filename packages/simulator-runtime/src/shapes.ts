@@ -1,6 +1,7 @@
 // The shapes of validators and their links, with which the build compares two contracts. Authors do not use this entry point.
 export { compileCollections, type CollectionType } from './collections/collection-type.js'
 export type { IndexDefinition } from './collections/indexes.js'
+export { compileInPlaceCode } from './conversion/layout.js'
 export { formatTypePath, type TopLevelTypePair } from './definition/derive/differences.js'
 export { listLinksRecursively, ShapeLinker, type ShapeLink } from './definition/derive/link.js'
 export { listTopLevelTypes, pairContractMethods } from './definition/derive/methods.js'

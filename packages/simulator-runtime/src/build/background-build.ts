@@ -6,7 +6,7 @@ import type { SerialCommandQueue } from '../state/command-queue.js'
 import type { HostRuntimeLimits, StateBuildProgress } from '../host-types.js'
 import type { ByteKey, WriteLayer } from '../state/write-layer.js'
 import { isCompactionLagging } from '../state/database.js'
-import { iterateStoredEntries } from '../state/merged-entries.js'
+import { iterateEntriesExcept } from '../state/merged-entries.js'
 import { BackgroundThrottle, pauseToWorkRatioMax } from '../state/background-throttle.js'
 import { writeBatchUnsynced, type StateStore } from '../state/store.js'
 import { toPrefixKeyRange } from '../state/view.js'
@@ -90,6 +90,7 @@ export class BackgroundStateBuild {
     )
     this.#run = new EntryConverter({ stateMapping, read: key => this.#read(key), built: this.#built })
     for (const [key, value] of stateMapping.initial.entries) this.#built.bufferWrite(key, value)
+    for (const key of stateMapping.listChanged?.() ?? []) this.#dirty.add(key)
     this.#unsubscribe = store.onCommit(layer => this.#markDirty(layer))
   }
 
@@ -167,10 +168,12 @@ export class BackgroundStateBuild {
    * has read a changed entry.
    */
   #markDirty(layer: WriteLayer): void {
+    const { stateMapping } = this.#init
     for (const key of layer.entries.keys()) {
-      const beside = this.#init.stateMapping.findRelatedKey(key)
+      const beside = stateMapping.findRelatedKey(key)
       this.#missed?.push(key)
-      if (this.#fetched.hasPassed(key)) this.#dirty.add(key)
+      if (this.#fetched.hasPassed(key) || stateMapping.skipped?.some(each => key.startsWith(each)) === true)
+        this.#dirty.add(key)
       if (beside !== undefined && this.#cursor.hasPassed(beside)) this.#dirty.add(beside)
       for (const reader of this.#run.readersOf(key)) this.#dirty.add(reader)
     }
@@ -200,14 +203,14 @@ export class BackgroundStateBuild {
    * converts them.
    */
   async #readNextChunk(source: ByteKey): Promise<{ part: readonly Entry[]; isLast: boolean }> {
-    const { store } = this.#init
+    const { store, stateMapping } = this.#init
     const { last } = this.#fetched
     const range = { ...toPrefixKeyRange(source), lower: last ?? source, lowerInside: last === undefined }
     // The read below may return outdated values for some keys, so collect those keys. They are the keys of writes that have not reached the
     // database yet, and the keys that commands write during the read.
     const missed = (this.#missed = store.layers().flatMap(layer => [...layer.entries.keys()]))
     const { part, isLast } = await this.#pace.measureDiskAccess(() =>
-      useAndClose(iterateStoredEntries(store.db, range), async entries => ({
+      useAndClose(iterateEntriesExcept(store.db, range, stateMapping.skipped), async entries => ({
         part: await entries.next(entriesPerChunk),
         // Check for the end with the same iterator, which reads a snapshot of the database. A new iterator would never reach the end while
         // commands keep appending entries.

@@ -1,5 +1,4 @@
-import type { BinaryLevelDatabase } from '@instar/disk/level'
-import { estimateRangeBytesOnDisk } from '../state/database.js'
+import { estimateRangeBytesOnDisk, type StateDatabase } from '../state/database.js'
 import type { ByteKey } from '../state/write-layer.js'
 import { toPrefixUpperBound } from '../state/view.js'
 import type { ConversionCursor } from './cursor.js'
@@ -9,14 +8,14 @@ const pollIntervalMs = 250
 
 /** Estimates the progress of a state conversion from sizes on disk, because the total number of entries is unknown. */
 export class BuildProgressEstimator {
-  readonly #db: BinaryLevelDatabase
+  readonly #db: StateDatabase
   readonly #sources: readonly ByteKey[]
   readonly #begunMs = performance.now()
   #polledAtMs = -Infinity
   #share: number | undefined
 
   /** @param sources key prefixes of the states that are converted */
-  constructor(db: BinaryLevelDatabase, sources: readonly ByteKey[]) {
+  constructor(db: StateDatabase, sources: readonly ByteKey[]) {
     this.#db = db
     this.#sources = sources
   }

@@ -1,4 +1,4 @@
-import type { BinaryLevelDatabase } from '@instar/disk/level'
+import type { StateDatabase } from '../state/database.js'
 import { stripKeySpacePrefix } from '../state/key-spaces.js'
 import type { StateAccess } from '../state/access.js'
 import { byteKeyToBuffer, type ByteKey } from '../state/write-layer.js'
@@ -62,6 +62,9 @@ export class EntryConverter {
    */
   async map(key: ByteKey, value: Buffer, isMapped: (key: ByteKey) => boolean): Promise<void> {
     const { built, stateMapping } = this.#init
+    const check = stateMapping.findCheck?.(key)
+    check?.(key, value)
+    if (check !== undefined) return
     const targetKey = stateMapping.toTargetKey(key)
     const writes = await this.#callMapping(key, value)
     for (const written of writes.keys()) this.#assertFree(written, key, isMapped)
@@ -76,6 +79,7 @@ export class EntryConverter {
 
   retract(key: ByteKey): void {
     const { built, stateMapping } = this.#init
+    if (stateMapping.findCheck?.(key) !== undefined) return
     const targetKey = stateMapping.toTargetKey(key)
     for (const written of this.#writesOf(key)) {
       if (written === targetKey && this.#ownerOf(written) !== undefined) continue
@@ -89,7 +93,7 @@ export class EntryConverter {
    * Yields the keys of the dropped entries under the prefix `source`. An entry is dropped if its conversion wrote nothing, and no other
    * entry's conversion read it. Flush the build's buffered writes before calling this.
    */
-  async *listDropped(db: BinaryLevelDatabase, source: ByteKey): AsyncGenerator<ByteKey> {
+  async *listDropped(db: StateDatabase, source: ByteKey): AsyncGenerator<ByteKey> {
     const { stateMapping } = this.#init
     const notes = `${stateMapping.notes}k!`
     const listsWrites = (note: Buffer | undefined): boolean => note !== undefined && note.toString() !== '[]'

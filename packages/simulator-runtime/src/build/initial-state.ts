@@ -1,5 +1,5 @@
 import { errorCodeOf, InstarError, messageOf } from '@instar/core'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
+import type { StateDatabase } from '../state/database.js'
 import type { Initialize } from '../definition/define-class.js'
 import { WriteLayer, type ByteKey } from '../state/write-layer.js'
 import { CommandStateAccess } from '../state/request-access.js'
@@ -13,7 +13,7 @@ import { createCollectionViews, createUntypedStateView } from '../collections/co
  * already include the state's prefix.
  */
 export async function buildInitialState(
-  db: BinaryLevelDatabase,
+  db: StateDatabase,
   { initialize, collections }: { readonly initialize?: Initialize | undefined; readonly collections: CollectionTypes },
   prefix: ByteKey
 ): Promise<WriteLayer> {

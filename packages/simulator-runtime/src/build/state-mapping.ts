@@ -1,5 +1,5 @@
 import type { StateKeyPrefixes, UpgradeStep } from '@instar/core'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
+import type { StateDatabase } from '../state/database.js'
 import type { UpgradeStepCode } from '../code/load-code.js'
 import type { EntriesTransform } from '../definition/entries.js'
 import type { ReverseEntries } from '../definition/reverse.js'
@@ -18,6 +18,12 @@ import type { OldAndNew } from '../definition/derive/link.js'
 export interface StateMapping {
   /** Key prefixes of the states that are read, in this order. */
   readonly sources: readonly ByteKey[]
+  /** Key prefixes within `sources` whose entries are read only if they change. */
+  readonly skipped?: readonly ByteKey[]
+  /** Lists the skipped keys that have changed before the build. */
+  listChanged?(): Iterable<ByteKey>
+  /** Returns the function that checks an entry for which nothing is written. It runs instead of `apply`, and needs no notes. */
+  findCheck?(source: ByteKey): ((source: ByteKey, value: Buffer) => void) | undefined
   /** Key prefix of the notes that record which old entry wrote which new keys. The notes are needed only during the build. */
   readonly notes: ByteKey
   /** The initial contents of the new state. If a repeated conversion of an entry no longer writes a key, that key is reset to its value here. */
@@ -78,17 +84,24 @@ export function createTwinStateMapping(
   }
 }
 
+interface RollbackMappingOptions {
+  readonly initial: WriteLayer
+  readonly reader: StateAccess
+  readonly fits: boolean
+  readonly newState?: PrefixedStateView
+}
+
 /**
  * Returns the mapping that rebuilds the old object's state for a rollback. It reads the states of the new object and the past simulation object.
  *
  * @param options `reader` reads the new collections, also in ranges, because no call changes them during a rollback. With `fits`, an entry
- *   that does not fit the old version is set aside, instead of failing the rollback
+ *   that does not fit the old version is set aside, instead of failing the rollback. `newState` replaces the view of the source
  */
 export function createRollbackStateMapping(
   { entries, pastEntries }: ReverseEntries,
   prefixes: StateBuildKeyPrefixes & { readonly past: ByteKey; readonly aside: ByteKey },
   collections: ConvertedCollections,
-  { initial, reader, fits }: { readonly initial: WriteLayer; readonly reader: StateAccess; readonly fits: boolean }
+  { initial, reader, fits, newState }: RollbackMappingOptions
 ): StateMapping {
   // In a rollback, the conversion runs backwards: it reads the new state and writes the old state.
   const { new: source, old: made, past, aside, notes } = prefixes
@@ -105,7 +118,7 @@ export function createRollbackStateMapping(
       const setAside = (): void => void access.made.write(toAsideKey(key), value)
       const transform = key.startsWith(source) ? entries : pastEntries
       return transform?.(new LazyStateEntry(stripKeySpacePrefix(key), value), {
-        newState: new PrefixedStateView(access.old, source),
+        newState: newState ?? new PrefixedStateView(access.old, source),
         pastState: new PrefixedStateView(access.old, past),
         oldState: new PrefixedStateView(access.made, made),
         aside: new PrefixedStateView(access.made, aside),
@@ -136,7 +149,7 @@ function replacePrefix(key: ByteKey, from: ByteKey, to: ByteKey): ByteKey | unde
  * future simulation object. It writes two states: those of the new object and of the past simulation object.
  */
 export async function createUpgradeStateMapping(
-  db: BinaryLevelDatabase,
+  db: StateDatabase,
   code: Pick<UpgradeStepCode, 'initialize' | 'initializePast' | 'collections'> & { readonly entries: EntriesTransform },
   step: UpgradeStep,
   spaces: StateKeyPrefixes,

@@ -1,5 +1,4 @@
 import { invariant, messageOf, type StateMeta, type UpgradeStep } from '@instar/core'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
 import type { ServedVersionRegistry } from '../code/served-version-registry.js'
 import type { HostLog, TwinBuildProgress } from '../host-types.js'
 import type { UpgradeStepCode } from '../code/load-code.js'
@@ -16,6 +15,12 @@ import {
 } from '../collections/catalog.js'
 import { listIndexDefinitions } from '../collections/collection-type.js'
 import { toCollectionPrefix, type IndexDefinition } from '../collections/indexes.js'
+import type { InPlaceCode } from '../conversion/layout.js'
+import { nameNewIndexes } from '../conversion/records.js'
+import { findDiskOrSystemError, type StateDatabase } from '../state/database.js'
+import { WriteLayer } from '../state/write-layer.js'
+import type { WrittenKeyLog } from './written-keys.js'
+import { createInPlaceMapping } from './in-place-mapping.js'
 import { createIndexMapping, withIndexRows } from './index-mapping.js'
 
 export interface UpgradeStatePreparationInit extends Pick<
@@ -33,36 +38,50 @@ export interface UpgradeStatePreparationInit extends Pick<
 export interface PreparedWork {
   /** The key spaces that the build fills. */
   readonly spaces: readonly string[]
-  createMapping(db: BinaryLevelDatabase): Promise<StateMapping>
+  createMapping(db: StateDatabase): Promise<StateMapping>
   /** Returns the `meta` record which says that the work is complete. */
   record(meta: StateMeta): StateMeta
+  /** Returns the `meta` record which says that a late write cannot be converted. Without it, the next host repeats the work. */
+  recordFailure?(meta: StateMeta, failure: string): StateMeta
 }
 
-/** Plans the build of the new state and its indexes, for an entry-by-entry transform. */
+/**
+ * Plans the build of the new state and its indexes, for an entry-by-entry transform.
+ * @param code its field `inPlace` is the result of `findInPlaceCode`
+ * @param written the log of the writes since a rehearsal of this step, if it has passed
+ */
 export function planStatePreparation(
   meta: StateMeta,
   step: UpgradeStep,
-  code: UpgradeStepCode,
-  random: () => number
+  { inPlace, ...code }: UpgradeStepCode & { readonly inPlace: InPlaceCode | undefined },
+  random: () => number,
+  written: WrittenKeyLog | undefined
 ): PreparedWork {
   const { entries, collections } = code
   invariant(entries !== undefined, 'only an entry-by-entry transform runs in the background')
   const name = createKeySpaceNameGenerator(meta.generation + 1, random)
   const made = { object: name('object', step.toRevision), past: name('past', step.fromRevision) }
-  const indexes = nameMissingIndexes(listIndexDefinitions(collections.new), made.object, {}, random)
+  const indexes = inPlace
+    ? nameNewIndexes(meta, inPlace, made.object, random)
+    : nameMissingIndexes(listIndexDefinitions(collections.new), made.object, {}, random)
   const { object } = meta.spaces
   const old = mountCollections(collections.old, toKeySpacePrefix(object), indexSpacesOf(meta, object))
+  const prepared = { chainId: step.chainId, ...made }
   return {
     spaces: [made.object, made.past, `${made.object}.notes`, ...Object.values(indexes)],
-    createMapping: async db =>
-      withIndexRows(
-        await createUpgradeStateMapping(db, { ...code, entries }, step, meta.spaces, made, old),
-        mountCollections(collections.new, toKeySpacePrefix(made.object), indexes)
-      ),
-    record: last => ({
-      ...addIndexesToCatalog(last, made.object, indexes),
-      prepared: { chainId: step.chainId, ...made }
-    })
+    async createMapping(db) {
+      const whole = await createUpgradeStateMapping(db, { ...code, entries }, step, meta.spaces, made, old)
+      return inPlace
+        ? createInPlaceMapping(whole, inPlace, {
+            state: object,
+            built: made.object,
+            newIndexes: indexes,
+            unchecked: written?.keys
+          })
+        : withIndexRows(whole, mountCollections(collections.new, toKeySpacePrefix(made.object), indexes))
+    },
+    record: last => ({ ...addIndexesToCatalog(last, made.object, indexes), prepared }),
+    ...(inPlace && { recordFailure: (last, failure) => ({ ...last, prepared: { ...prepared, failure } }) })
   }
 }
 
@@ -95,7 +114,7 @@ const reconvertIntervalMs = 20
  * new indexes.
  *
  * At shutdown, this process converts the last changes, and records in `meta` that the new state is complete. The next process then uses the
- * new state. If this process is killed first, the record is missing, and the next process runs the whole transform while calls wait.
+ * new state. If this process is killed first, the record is missing, and the peer begins again.
  *
  * If the peer cancels the upgrade, it must call {@link abandon}.
  */
@@ -155,21 +174,32 @@ export class UpgradeStatePreparation {
    * process has ended.
    */
   async finish(): Promise<void> {
-    const { store, simulations, step, work, log } = this.#init
+    const { store, simulations, step, log } = this.#init
     this.#isFinishing = true
     try {
       if (!this.#isReady) throw new Error('it was not complete')
-      const build = await this.#build
-      build.disableThrottling()
-      await this.#updateLoop
-      if (simulations.meta.spaces !== this.#spaces) throw new Error('a simulation object was withdrawn meanwhile')
-      const last = await build.runFinalRound()
-      putMetaRecord(last, { className: simulations.className, meta: work.record(simulations.meta) })
+      const [last, meta] = await this.#convertLastChanges()
+      putMetaRecord(last, { className: simulations.className, meta })
       await store.commitDurably(last)
     } catch (error) {
       log.warn({ to: step.to }, `the state that was built before the upgrade cannot be used: ${messageOf(error)}`)
     } finally {
       await this.abandon()
+    }
+  }
+
+  async #convertLastChanges(): Promise<[WriteLayer, StateMeta]> {
+    const { simulations, work } = this.#init
+    const build = await this.#build
+    build.disableThrottling()
+    if (simulations.meta.spaces !== this.#spaces) throw new Error('a simulation object was withdrawn meanwhile')
+    try {
+      await this.#updateLoop
+      return [await build.runFinalRound(), work.record(simulations.meta)]
+    } catch (error) {
+      const isUpgradeAtFault = !this.#stopping.signal.aborted && findDiskOrSystemError(error) === undefined
+      if (!isUpgradeAtFault || work.recordFailure === undefined) throw error
+      return [new WriteLayer(), work.recordFailure(simulations.meta, messageOf(error))]
     }
   }
 

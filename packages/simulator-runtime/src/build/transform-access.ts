@@ -1,7 +1,7 @@
-import type { BinaryLevelDatabase } from '@instar/disk/level'
+import type { StateDatabase } from '../state/database.js'
 import type { EntryChunkIterator, StateAccess } from '../state/access.js'
 import { byteKeyToBuffer, WriteLayer, type ByteKey, type ByteKeyRange } from '../state/write-layer.js'
-import { iterateMergedEntries, iterateStoredEntries } from '../state/merged-entries.js'
+import { iterateEntriesExcept, iterateMergedEntries, iterateStoredEntries } from '../state/merged-entries.js'
 import { writeBatchSynced } from '../state/store.js'
 
 /** Flush to disk when this many bytes are buffered, so that a large state never has to fit into memory. */
@@ -9,14 +9,14 @@ const batchBytesMax = 1024 * 1024
 
 /** Lets a transform read the old state, which never changes while the transform runs (R13). */
 export class OldStateAccessForTransform implements StateAccess {
-  readonly #db: BinaryLevelDatabase
+  readonly #db: StateDatabase
   readonly #assertOpen: () => void
   readonly #onRead: (entries: number) => void
   readonly #onReadError: (error: unknown) => void
 
   /** @param onUnread called when a read fails. A failed read invalidates the transform's result, even if the transform catches the error. */
   constructor(
-    db: BinaryLevelDatabase,
+    db: StateDatabase,
     onUnread: (error: unknown) => void,
     assertOpen: () => void = () => undefined,
     onRead: (entries: number) => void = () => undefined
@@ -46,8 +46,8 @@ export class OldStateAccessForTransform implements StateAccess {
   }
 
   /** Like {@link entries}, but faster for a reader that needs the whole range. */
-  all(range: ByteKeyRange): EntryChunkIterator {
-    return this.#withReadHooks(iterateStoredEntries(this.#db, range))
+  all(range: ByteKeyRange, skipped?: readonly ByteKey[]): EntryChunkIterator {
+    return this.#withReadHooks(iterateEntriesExcept(this.#db, range, skipped))
   }
 
   #withReadHooks(stored: EntryChunkIterator): EntryChunkIterator {
@@ -76,7 +76,7 @@ export class OldStateAccessForTransform implements StateAccess {
 
 /** Lets a transform read and write the new state that it builds. Writes are buffered, and flushed in batches. */
 export class NewStateAccessForTransform implements StateAccess {
-  readonly #db: BinaryLevelDatabase
+  readonly #db: StateDatabase
   readonly #assertOpen: () => void
   readonly #write: (layer: WriteLayer) => Promise<void>
   #buffered = new WriteLayer()
@@ -84,7 +84,7 @@ export class NewStateAccessForTransform implements StateAccess {
   #writing: { readonly layer: WriteLayer; readonly done: Promise<void> } | undefined
 
   /** @param write writes changes to the disk. Default: one synced batch. */
-  constructor(db: BinaryLevelDatabase, assertOpen: () => void, write?: (layer: WriteLayer) => Promise<void>) {
+  constructor(db: StateDatabase, assertOpen: () => void, write?: (layer: WriteLayer) => Promise<void>) {
     this.#db = db
     this.#assertOpen = assertOpen
     // Sync every batch. Syncing only the last one would not be enough, because LevelDB can start a new log without syncing the old one.

@@ -28,6 +28,7 @@ import {
 } from './facade-code.js'
 import { findDiskOrSystemError } from '../state/database.js'
 import { compileCollections, type CollectionTypes } from '../collections/collection-type.js'
+import { compileInPlaceCode, type InPlaceCode } from '../conversion/layout.js'
 import type { OldAndNew } from '../definition/derive/link.js'
 
 /** The validated code for all versions that a host serves, and for the upgrade steps that the host runs at startup. */
@@ -56,6 +57,7 @@ export interface LoadedCode {
 type ReverseCode = Omit<ReverseDefinition, 'loses'> & {
   readonly toOldCall: NewToOldCallConverter | undefined
   readonly collections: OldAndNew<CollectionTypes>
+  readonly inPlace: InPlaceCode | undefined
 }
 
 /** An upgrade whose transform Instar has derived. */
@@ -75,6 +77,8 @@ export interface UpgradeStepCode {
   readonly collections: OldAndNew<CollectionTypes>
   /** Present if `entries` is derived. */
   readonly derived?: DerivedConversion | undefined
+  /** Present if that transform can leave some collections where they are. */
+  readonly inPlace?: InPlaceCode | undefined
   /** The transforms that run before this step's own transform, in order. Each reads the result of the previous transform. */
   readonly earlier?: readonly UpgradeStepCode[]
 }
@@ -150,7 +154,22 @@ export async function loadHostPlanCode(plan: HostPlan, load: (ref: CodeRef) => P
   for (const step of plan.reverse ?? [])
     if (step.program === undefined)
       reverse.set(step.from, await read(step, `The rollback from version ${step.from}`, buildReverseCode))
+  // Import these modules now, because calls wait while the state is opened.
+  for (const each of plan.conversions ?? []) await read(each, 'An unfinished conversion', () => undefined)
   return { object, past, future, steps, mappings, reverse, readByOld, old }
+}
+
+/**
+ * Loads the converters of a derived upgrade. Returns `undefined` if it leaves no collection where it is.
+ * @throws InstarError BundleLoadFailed
+ */
+export function loadInPlaceCode(
+  upgrade: CodeRef & { readonly version: number },
+  load: (ref: CodeRef) => Promise<unknown>
+): Promise<InPlaceCode | undefined> {
+  return createDefinitionLoader(load)(upgrade, `The conversion to version ${upgrade.version}`, definition =>
+    definition.instar === 'upgrade' ? compileInPlaceCode(definition) : undefined
+  )
 }
 
 /** Maps each key space to the code of the object or simulation object that uses it. */
@@ -181,7 +200,8 @@ export async function loadUpgradeStepCode(
   const last = earlier.pop()
   // Skip `verify` if earlier transforms run first. `verify` compares the new state with the input of the last transform. After earlier
   // transforms, that input is only an intermediate state, and not the old state.
-  if (last !== undefined) return earlier.length === 0 ? last : { ...last, earlier, verify: undefined }
+  if (last !== undefined)
+    return earlier.length === 0 ? last : { ...last, earlier, verify: undefined, inPlace: undefined }
 
   return read(step, `The upgrade to version ${step.to}`, definition => buildStepCode(definition, step))
 }
@@ -234,7 +254,8 @@ function buildReverseCode(definition: BundleDefinition): ReverseCode {
   return {
     ...requireReverseTransform(definition),
     toOldCall: requireUpgradeDefinition(definition).derivation?.toOldCall,
-    collections: compileBothCollections(definition)
+    collections: compileBothCollections(definition),
+    inPlace: compileInPlaceCode(requireUpgradeDefinition(definition))
   }
 }
 
@@ -274,7 +295,8 @@ function buildStepCode(definition: BundleDefinition, step: UpgradeStep): Upgrade
       return {
         ...code,
         entries,
-        derived: derivation && !derivation.hasOwnTransform ? { ...upgrade, derivation } : undefined
+        derived: derivation && !derivation.hasOwnTransform ? { ...upgrade, derivation } : undefined,
+        inPlace: compileInPlaceCode(upgrade)
       }
   }
 }
@@ -296,7 +318,7 @@ export function addFailedVersionToError(step: number, error: unknown): Error {
   return new InstarError(error.code, error.message, { detail: { ...error.detail, step }, cause: error.cause ?? error })
 }
 
-/** Caches the imported bundle modules. The host imports all modules that it needs when it starts, and imports no others later. */
+/** Caches the imported bundle modules. The host imports its modules when it starts. Later it may import one more: the upgrade whose pass it runs before the switch. */
 export class ModuleCache {
   readonly #load: (ref: CodeRef) => Promise<unknown>
   readonly #imported = new Map<string, Promise<unknown>>()

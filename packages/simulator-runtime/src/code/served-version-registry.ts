@@ -19,7 +19,8 @@ export interface ServedVersionRegistryInit {
    */
   readonly onTrial: boolean
   readonly onFailed: (failed: SimulationObjectFailure) => void
-  readonly onChange: () => void
+  /** Called after each change of the `meta` record. */
+  readonly onChange: (hasChangedVersions: boolean) => void
 }
 
 export type ServedVersionsConfig = Pick<ServedVersionRegistryInit, 'code' | 'className' | 'meta' | 'onTrial'>
@@ -63,6 +64,10 @@ export class ServedVersionRegistry {
     return this.#served.className
   }
 
+  get isOnTrial(): boolean {
+    return this.#served.onTrial
+  }
+
   get code(): LoadedCode {
     return this.#served.code
   }
@@ -72,7 +77,7 @@ export class ServedVersionRegistry {
     this.#served = served
     this.#meta = served.meta
     this.#chain = buildFacadeChain(served.code, served.meta)
-    this.#init.onChange()
+    this.#init.onChange(true)
   }
 
   /**
@@ -97,12 +102,15 @@ export class ServedVersionRegistry {
     }
   }
 
-  /** Stores an updated `meta` record. The update must not affect which versions are served. Call this while no command runs. */
-  async storeMeta(meta: StateMeta, store: StateStore): Promise<void> {
-    const layer = new WriteLayer()
+  /**
+   * Stores an updated `meta` record, together with the writes in `layer`. The update must not affect which versions are served. Call this
+   * while no command runs.
+   */
+  async storeMeta(meta: StateMeta, store: StateStore, layer = new WriteLayer()): Promise<void> {
     putMetaRecord(layer, { className: this.className, meta })
     await store.commitDurably(layer)
-    this.complete(meta)
+    this.#meta = meta
+    this.#init.onChange(false)
   }
 
   /**
@@ -152,7 +160,7 @@ export class ServedVersionRegistry {
     const before = this.#chain
     this.#meta = remaining.meta
     this.#chain = remaining.chain
-    this.#init.onChange()
+    this.#init.onChange(true)
     for (const [revision, facade] of before.facades) {
       if (remaining.chain.facades.has(revision)) continue
       for (const key of layer.entries.keys()) if (key.startsWith(facade.prefix)) layer.entries.delete(key)

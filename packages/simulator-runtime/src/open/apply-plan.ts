@@ -1,4 +1,4 @@
-import { invariant, type StateMeta, type UpgradeStep } from '@instar/core'
+import { invariant, type ConversionLayout, type StateMeta, type UpgradeStep } from '@instar/core'
 import type { EntryConverter } from '../build/entry-converter.js'
 import {
   createRollbackStateMapping,
@@ -16,7 +16,7 @@ import {
   toLossyEntriesKeySpace,
   toKeySpacePrefix
 } from '../state/key-spaces.js'
-import { type NewKeySpaces, planStateVersionChanges, type StateVersionChange } from './changes.js'
+import { type InPlaceChange, type NewKeySpaces, planStateVersionChanges, type StateVersionChange } from './changes.js'
 import { convertPendingCallsAfterRollback } from './pending-calls.js'
 import {
   addInitialStatesToLayer,
@@ -28,16 +28,16 @@ import {
 import { createEntryByEntryTransform, createKeySpaceView, runTransform, type StateTransformTask } from './transform.js'
 import { mountCollections } from '../collections/catalog.js'
 import { createCollectionViews } from '../collections/collection-view.js'
-import {
-  mountSourceCollections,
-  prepareCollectionsForChange,
-  reconcileCollections,
-  type CollectionsInit
-} from './reconcile-collections.js'
+import { mountSourceCollections, prepareCollectionsForChange, reconcileCollections } from './reconcile-collections.js'
+import { createInPlaceMapping, type InPlaceMapping } from '../build/in-place-mapping.js'
+import type { StateDatabase } from '../state/database.js'
+import { mountConversions, rewindConversion, undoInPlace, type ConversionsInit } from './conversions.js'
 
-export interface ApplyHostPlanInit extends CollectionsInit {
-  /** Called after each change of the state's version, so that a rehearsal can check the result. The next change waits for this callback. */
-  readonly onChanged?: (change: StateVersionChange) => Promise<void>
+export interface ApplyHostPlanInit extends ConversionsInit {
+  /** Set in a replay, which follows the rehearsal. A conversion in place then does not check the entries again. */
+  readonly isRehearsed?: boolean
+  /** Called after each change of the state's version, so that a rehearsal can check the result. `oldDb` shows the state `from`. The next change waits for this callback. */
+  readonly onChanged?: (change: StateVersionChange, oldDb: StateDatabase) => Promise<void>
   /**
    * Called after each transform of an upgrade, while its input and output states still exist, so that a rehearsal can count their entries.
    * It is not called for the `map` function of a twin upgrade.
@@ -54,6 +54,11 @@ export interface CompletedTransform {
   readonly derived: UpgradeStepCode['derived']
   /** The converter of an entry-by-entry transform. Undefined if the transform is a single function over the whole state. */
   readonly run: EntryConverter | undefined
+  /** Present after a conversion in place. Both states then have the same key space, and only `oldDb` shows the old one. */
+  readonly inPlace?: Pick<InPlaceMapping, 'checked'> & {
+    readonly layout: ConversionLayout
+    readonly oldDb: StateDatabase
+  }
 }
 
 /**
@@ -62,21 +67,26 @@ export interface CompletedTransform {
  */
 export async function applyHostPlanToState(init: ApplyHostPlanInit): Promise<StateMeta> {
   let stored = (await readValidatedMetaRecord(init)) ?? (await createFirstState(init))
-  for (const change of planStateVersionChanges(init, stored, init.code.reverse)) {
-    const to = change.to.current
+  await mountConversions(init, stored.meta)
+  stored = await rewindConversion(init, stored)
+  for (const change of planStateVersionChanges(init, stored, init.code)) {
+    const [to, oldDb] = [change.to.current, init.db.fork()]
     try {
-      if (change.made !== undefined) await buildChangedState(init, change, change.made, stored.meta)
+      if (change.inPlace !== undefined) await changeStateInPlace(init, change, change.inPlace)
+      else if (change.made !== undefined) await buildChangedState(init, change, change.made, stored.meta)
       await convertPendingCallsAfterRollback(init, init.code, change)
       const catalogs = to === init.plan.object.version ? await prepareCollectionsForChange(init, change) : {}
       stored = await change.record(catalogs)
       const { step } = change
       if (step !== undefined && !('transform' in step && step.transform === 'none'))
         init.onProgress({ stage: 'transformed', to })
-      await init.onChanged?.({ ...change, to: { ...change.to, ...catalogs } })
+      await init.onChanged?.({ ...change, to: { ...change.to, ...catalogs } }, oldDb)
     } catch (error) {
       throw init.plan.rollBack === undefined ? addFailedVersionToError(to, error) : error
     }
   }
+  // A rollback may have returned to a retained state.
+  await mountConversions(init, stored.meta)
   return reconcileCollections(init, await prepareMetaRecordForServing(init, init.code))
 }
 
@@ -94,20 +104,53 @@ async function buildChangedState(
   made: NewKeySpaces,
   recorded: StateMeta
 ): Promise<void> {
-  const { db, plan, signal } = init
+  const { db, signal } = init
   const { from, to, step } = change
   // Delete unused states first. Otherwise each step and each failed attempt would leave a state behind, and the disk could fill up.
   const named = collectReferencedKeySpaces(recorded)
   await deleteUnusedKeySpaces(db, space => named.has(space), { signal, pause: () => Promise.resolve() })
-  const name = `version ${to.current} of ${plan.className}`
+  const name = describeChange(init, change)
   if (step !== undefined && 'transform' in step) await runUpgradeTransforms(init, step, name, from, made)
-  else
-    await runTransform(
-      init,
-      to.current,
-      `${name}, back from version ${from.current},`,
-      await createReverseWork(init, change, made)
-    )
+  else await runTransform(init, to.current, name, await createReverseWork(init, change, made))
+}
+
+/** Begins or undoes a conversion in place. If the previous host has not run the pass of an upgrade, calls wait for it now. */
+async function changeStateInPlace(
+  init: ApplyHostPlanInit,
+  change: StateVersionChange,
+  inPlace: InPlaceChange
+): Promise<void> {
+  const [{ db }, { from, step, made }, { code, conversion, newIndexes }] = [init, change, inPlace]
+  const name = describeChange(init, change)
+  if (step === undefined || !('transform' in step)) return undoInPlace(init, change, inPlace, name)
+  const { entries, ...stepCode } = init.code.steps.get(step.to) as UpgradeStepCode
+  if (made === undefined || entries === undefined) {
+    await db.mount(conversion, code)
+    return
+  }
+  const { state } = conversion
+  const old = await mountSourceCollections(init, code.types.old, from, state)
+  const whole = await createUpgradeStateMapping(db, { ...stepCode, entries }, step, from.spaces, made, old)
+  const unchecked = init.isRehearsed === true ? new Set<string>() : undefined
+  const mapping = createInPlaceMapping(whole, code, { state, built: made.object, newIndexes, unchecked })
+  const run = await runTransform(init, step.to, name, createEntryByEntryTransform(mapping))
+  const facts = { layout: code.layout, checked: mapping.checked, oldDb: db.fork() }
+  await db.mount(conversion, code)
+  const { collections, derived } = stepCode
+  await init.onTransformed?.({
+    old: state,
+    made: { ...made, object: state },
+    collections,
+    derived,
+    run,
+    inPlace: facts
+  })
+}
+
+/** Names the target of a change, for a message such as "The transform to … threw". */
+function describeChange({ plan }: ApplyHostPlanInit, { from, to, step }: StateVersionChange): string {
+  const name = `version ${to.current} of ${plan.className}`
+  return step !== undefined && 'transform' in step ? name : `${name}, back from version ${from.current},`
 }
 
 /**

@@ -9,9 +9,10 @@ import {
   type ReverseTransformStep,
   type StateKeyPrefixes,
   type StateMeta,
+  type UnfinishedConversion,
   type UpgradeStep
 } from '@instar/core'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
+import type { StateDatabase } from '../state/database.js'
 import type { LoadedCode } from '../code/load-code.js'
 import { markResponsesAsRolledBack } from '../sessions/session-records.js'
 import type { StoredMetaRecord } from '../state/meta.js'
@@ -26,6 +27,7 @@ import {
 import {
   dropStaleFutureSimulationStates,
   pickStateVersionFields,
+  retainCheckpoint,
   retainOldStateIfUnused,
   selectRetainedStateAsRollbackTarget
 } from './retained-states.js'
@@ -40,6 +42,10 @@ import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entrie
 import { toPrefixKeyRange } from '../state/view.js'
 import { deleteSubscriptionHistoryIds } from '../watch/history-ids.js'
 import { NewStateAccessForTransform } from '../build/transform-access.js'
+import { findInPlaceCode } from '../build/in-place-mapping.js'
+import { indexSpacesOf, type IndexSpaces } from '../collections/catalog.js'
+import type { InPlaceCode } from '../conversion/layout.js'
+import { beginConversion, findConversionToUndo, nameNewIndexes, undoConversion } from '../conversion/records.js'
 
 /** The names of the key spaces that an upgrade fills: one for the new object, and one for the simulation object of the old version. */
 export interface NewKeySpaces {
@@ -55,9 +61,22 @@ export interface StateVersionChange {
   readonly step?: UpgradeStep | ReverseTransformStep
   /** The key spaces that the caller must fill. Absent if the state of the target version already exists. */
   readonly made?: NewKeySpaces | undefined
+  /** Present if the change begins or undoes a conversion in place. The object's state then keeps its key space. */
+  readonly inPlace?: InPlaceChange
   /** Stores the new `meta` record, and returns it. Call this method before you take the next change from the generator. */
   record(more?: Pick<StateMeta, 'traces' | 'collections'>): Promise<StoredMetaRecord>
 }
+
+/** The conversion that a change begins or undoes. */
+export interface InPlaceChange {
+  readonly code: InPlaceCode
+  readonly conversion: UnfinishedConversion
+  /** The indexes that an upgrade must build. */
+  readonly newIndexes: IndexSpaces
+}
+
+/** The code of a class. A program has none. */
+type ChangeCode = Pick<LoadedCode, 'steps' | 'reverse'> | undefined
 
 /**
  * Yields the upgrades or rollbacks that bring the stored state to the plan's version. Yields nothing if the state already has that version.
@@ -66,13 +85,13 @@ export interface StateVersionChange {
 export function* planStateVersionChanges(
   init: HostDatabaseContext,
   stored: StoredMetaRecord,
-  reverse?: LoadedCode['reverse']
+  code?: ChangeCode
 ): Generator<StateVersionChange> {
   const { plan } = init
   const meta = dropStaleFutureSimulationStates(stored.meta, plan)
   if (meta.current === plan.object.version) return
-  if (plan.rollBack === undefined) yield* planUpgrades(init, { ...stored, meta })
-  else if (plan.rollBack === 'transform') yield* planReverseTransforms(init, meta, reverse)
+  if (plan.rollBack === undefined) yield* planUpgrades(init, { ...stored, meta }, code)
+  else if (plan.rollBack === 'transform') yield* planReverseTransforms(init, meta, code?.reverse)
   else yield planRollbackToExistingState(init, meta)
 }
 
@@ -82,7 +101,8 @@ export function* planStateVersionChanges(
  */
 function* planUpgrades(
   init: HostDatabaseContext,
-  { className, meta: { walked, ...start } }: StoredMetaRecord
+  { className, meta: { walked, ...start } }: StoredMetaRecord,
+  code: ChangeCode
 ): Generator<StateVersionChange> {
   const { plan, nowMs } = init
   let now = walked !== undefined && canResumeUpgrade(plan, start.current, walked.meta) ? walked.meta : start
@@ -91,9 +111,9 @@ function* planUpgrades(
   if (reached !== plan.object.version) throw createMissingUpgradeError(now.current, plan)
   for (const step of steps) {
     const from = now
-    const { to, made } = planUpgradeStep(init, step, from)
+    const planned = planUpgradeStep(init, step, from, findInPlaceCode(plan, step, code?.steps.get(step.to)))
     const record: StateVersionChange['record'] = async more => {
-      now = await addRollbackCopy(init, from, { ...to, ...more })
+      now = await addRollbackCopy(init, from, { ...planned.to, ...more })
       if (step !== steps.at(-1))
         return writeMetaRecord(init, {
           className,
@@ -101,10 +121,13 @@ function* planUpgrades(
         })
       // Add the old state to the retained states, so that the operator can restore it. In the rollback mode `copy`, this happens only at
       // the commit, because a rollback needs the old state until then.
-      const meta = plan.rollback?.by === 'copy' ? now : retainOldStateIfUnused(now, start, nowMs)
+      let meta = plan.rollback?.by === 'copy' ? now : retainOldStateIfUnused(now, start, nowMs)
+      const hasFiles = init.isCopy !== true && init.db.location !== undefined
+      if (hasFiles && planned.inPlace?.conversion.state === start.spaces.object)
+        meta = await retainCheckpoint(init, meta, start)
       return writeMetaRecord(init, { className: plan.className, meta })
     }
-    yield { from, to, step, made, record }
+    yield { from, step, record, ...planned }
   }
 }
 
@@ -125,8 +148,9 @@ function canResumeUpgrade(
 function planUpgradeStep(
   init: HostDatabaseContext,
   step: UpgradeStep,
-  from: StateMeta
-): Pick<StateVersionChange, 'to' | 'made'> {
+  from: StateMeta,
+  inPlace: InPlaceCode | undefined
+): Pick<StateVersionChange, 'to' | 'made' | 'inPlace'> {
   const { prepared, isNew: _wasNew, ...meta } = from
   const { transform, program, fromRevision, toRevision } = step
   // In a twin upgrade, the new state usually exists already. It was built when the peer began to serve the new version (§8).
@@ -136,6 +160,10 @@ function planUpgradeStep(
   const name = createKeySpaceNameGenerator(generation, init.random)
   // `prepared` is a new state that the previous host has built in advance. It can be used as it is, because no call has changed the old state since.
   const isPrepared = transform === 'entries' && prepared?.chainId === step.chainId
+  if (isPrepared && prepared.failure !== undefined) {
+    const what = `The transform to version ${step.to} of ${init.plan.className} failed: ${prepared.failure}.`
+    throw new InstarError('TransformFailed', what, { detail: { step: step.to } })
+  }
   const made = isPrepared ? prepared : { object: name('object', toRevision), past: name('past', fromRevision) }
   // Give a program's new version a separate state even without a migration, because that version may change the files and then fail. The
   // exception is a program that replicates its data in its own cluster: all its versions share one state.
@@ -145,7 +173,7 @@ function planUpgradeStep(
   // A twin upgrade builds no state for the past simulation object. The old object's state continues to serve the old version.
   const past = transform === 'mapping' ? meta.spaces.object : made.past
   const spaces = {
-    object: isNew ? made.object : meta.spaces.object,
+    object: isNew && inPlace === undefined ? made.object : meta.spaces.object,
     past: isSameContract || !isNew ? meta.spaces.past : { ...meta.spaces.past, [String(fromRevision)]: past },
     future: isSameContract ? meta.spaces.future : future
   }
@@ -156,7 +184,14 @@ function planUpgradeStep(
     ...omitUndefined({ steps: step.record })
   }
   const to = { ...clearUniqueWritesMark(meta, used), ...version, generation, spaces }
-  return { to, made: isNew && !isPrepared ? made : undefined }
+  const unbuilt = isNew && !isPrepared ? made : undefined
+  if (inPlace === undefined) return { to, made: unbuilt }
+  const newIndexes = isPrepared
+    ? indexSpacesOf(meta, made.object)
+    : nameNewIndexes(meta, inPlace, made.object, init.random)
+  const begun = beginConversion(to, { ...step, version: step.to, code: inPlace }, made.object, newIndexes)
+  const conversion = begun.conversions?.at(-1) as UnfinishedConversion
+  return { to: begun, made: unbuilt, inPlace: { code: inPlace, conversion, newIndexes } }
 }
 
 /**
@@ -188,18 +223,48 @@ function* planReverseTransforms(
     const generation = from.generation + 1
     const object = createKeySpaceNameGenerator(generation, init.random)('object', step.toRevision)
     const { [String(step.toRevision)]: _isTheObject, ...past } = from.spaces.past
-    const spaces = { ...from.spaces, object, past: step.fromRevision === step.toRevision ? from.spaces.past : past }
+    const { entries, inPlace } = code?.get(step.from) ?? {}
+    const conversion = findConversionToUndo(from, step.from)
+    const spaces = {
+      ...from.spaces,
+      object: inPlace && conversion ? from.spaces.object : object,
+      past: step.fromRevision === step.toRevision ? from.spaces.past : past
+    }
     const left = listKeySpaces(from.spaces).filter(space => !listKeySpaces(spaces).includes(space))
     const back = { ...from, current: step.to, chainId: step.chainId, revision: step.toRevision, generation, spaces }
-    const setsAside = code?.get(step.from)?.entries?.setsAside === true
+    const setsAside = entries?.setsAside === true
     const lost = left.map(space => (setsAside && space === from.spaces.object ? toLossyEntriesKeySpace(object) : space))
-    const to = markStatesWithUniqueWrites(back, lost, step.from)
+    const whole = { to: markStatesWithUniqueWrites(back, lost, step.from), made: { object, past: `${object}.none` } }
+    const planned = inPlace && conversion ? planUndoInPlace(whole, inPlace, conversion) : whole
     const record: StateVersionChange['record'] = more =>
-      writeMetaRecord(init, { className: plan.className, meta: { ...to, ...more } }, deleteSubscriptionHistoryIds())
-    yield { from, to, step, made: { object, past: `${object}.none` }, record }
-    now = to
+      writeMetaRecord(
+        init,
+        { className: plan.className, meta: { ...planned.to, ...more } },
+        deleteSubscriptionHistoryIds()
+      )
+    yield { from, step, record, ...planned }
+    now = planned.to
   }
   if (now.current !== plan.object.version) throw createMissingUpgradeError(now.current, plan)
+}
+
+/**
+ * Plans the rollback of a conversion whose cursor is at the start. It sets the extra key space aside. Only rebuilt data needs the reverse
+ * transform, which keeps its notes in the key spaces of `made`. Without one, the collections that the upgrade has added are set aside too.
+ */
+function planUndoInPlace(
+  { to, made }: Pick<StateVersionChange, 'to' | 'made'>,
+  code: InPlaceCode,
+  conversion: UnfinishedConversion
+): Pick<StateVersionChange, 'to' | 'made' | 'inPlace'> {
+  const { space, layout, version } = conversion
+  const isReversed = layout.rebuildsUntyped || layout.rebuilt.some(each => code.reversed.includes(each))
+  const lost = [toLossyEntriesKeySpace(space), ...(isReversed ? [] : [space])]
+  return {
+    to: markStatesWithUniqueWrites(undoConversion(to, conversion, code, isReversed), lost, version),
+    made: isReversed ? made : undefined,
+    inPlace: { code, conversion, newIndexes: {} }
+  }
 }
 
 /**
@@ -245,7 +310,7 @@ function createMissingUpgradeError(current: number, { object }: HostPlan): Insta
  * Returns the writes with which a rollback resets the object's timers, and the calls that the object has queued for itself. Both must
  * return to their values from before the upgrade, so that they match the restored copy of the state.
  */
-async function buildPendingWorkUndo(db: BinaryLevelDatabase, meta: StateMeta): Promise<WriteLayer> {
+async function buildPendingWorkUndo(db: StateDatabase, meta: StateMeta): Promise<WriteLayer> {
   const prefix = toKeySpacePrefix(toUndoKeySpace(meta))
   const layer = new WriteLayer()
   for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(prefix))))
@@ -268,7 +333,7 @@ async function copyStatesForRollback(
   const copied = async (space: string, role: 'object' | 'past' | 'future', revision: number): Promise<string> => {
     if (!kept.has(space)) return space
     const copy = name(role, revision)
-    await copySpace(init, space, copy)
+    await copyKeySpace(init, space, copy)
     const writer = meta.unique?.[space]
     if (writer !== undefined) marked = markStatesWithUniqueWrites(clearUniqueWritesMark(marked, space), [copy], writer)
     return copy
@@ -284,10 +349,16 @@ async function copyStatesForRollback(
   return { ...marked, spaces }
 }
 
-async function copySpace({ db, signal }: HostDatabaseContext, from: string, to: string): Promise<void> {
+/** Copies the entries of a key space into another one. @param source the database to read, if it is another one */
+export async function copyKeySpace(
+  { db, signal }: Pick<HostDatabaseContext, 'db' | 'signal'>,
+  from: string,
+  to: string,
+  source = db
+): Promise<void> {
   const prefix = toKeySpacePrefix(from)
   const built = new NewStateAccessForTransform(db, () => signal.throwIfAborted())
-  for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(prefix))))
+  for await (const part of iterateEntryChunks(iterateStoredEntries(source, toPrefixKeyRange(prefix))))
     for (const [key, value] of part) await built.write(toKeySpacePrefix(to) + key.slice(prefix.length), value)
 
   await built.flush()

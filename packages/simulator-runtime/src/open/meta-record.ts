@@ -9,7 +9,7 @@ import type { DatabaseWithDirectory } from '../state/database.js'
 import { buildInitialState } from '../build/initial-state.js'
 import { WriteLayer } from '../state/write-layer.js'
 import { putMetaRecord, readMetaRecord, type StoredMetaRecord, writeStateMarkerFile } from '../state/meta.js'
-import { createKeySpaceNameGenerator, listKeySpaces, toKeySpacePrefix } from '../state/key-spaces.js'
+import { createKeySpaceNameGenerator, toKeySpacePrefix } from '../state/key-spaces.js'
 import { writeBatchSynced } from '../state/store.js'
 import {
   dropStaleFutureSimulationStates,
@@ -21,7 +21,7 @@ import {
 
 /** An open state database, and the host plan that says which versions it must serve. */
 export interface HostDatabaseContext
-  extends DatabaseWithDirectory, Pick<HostRuntimeInit, 'network' | 'plan' | 'random'> {
+  extends DatabaseWithDirectory, Pick<HostRuntimeInit, 'network' | 'plan' | 'random' | 'isCopy'> {
   readonly signal: AbortSignal
   readonly nowMs: number
 }
@@ -80,10 +80,9 @@ export function createInitialMetaRecord(
 }
 
 /** Returns the `meta` record for a copy of the current state. It omits all other states, such as backups and partly built states. */
-export function pickMetaOfCurrentState({ collections = {}, ...meta }: StateMeta, withIndexes = false): StateMeta {
+export function pickMetaOfCurrentState(meta: StateMeta): StateMeta {
   const { before: _before, prepared: _prepared, kept: _kept, walked: _walked, unique: _unique, ...current } = meta
-  const catalogs = Object.entries(collections).filter(([space]) => listKeySpaces(meta.spaces).includes(space))
-  return withIndexes && catalogs.length > 0 ? { ...current, collections: Object.fromEntries(catalogs) } : current
+  return current
 }
 
 /**

@@ -20,7 +20,7 @@ import {
   type IndexSpaces,
   type MountedCollection
 } from '../collections/catalog.js'
-import { listIndexDefinitions, type CollectionTypes } from '../collections/collection-type.js'
+import { computeFingerprints, listIndexDefinitions, type CollectionTypes } from '../collections/collection-type.js'
 import { encodeFittingPart } from '../collections/collection-view.js'
 import { computeIndexId, isUniqueIndexId, listRows, type MountedIndex } from '../collections/indexes.js'
 import { decodeStoredValue } from '../collections/stored-value.js'
@@ -33,7 +33,7 @@ import { markStatesWithUniqueWrites } from '../state/set-aside.js'
 import { toPrefixKeyRange } from '../state/view.js'
 import { byteKeyToBuffer, type ByteKey } from '../state/write-layer.js'
 import { deleteSubscriptionHistoryIds } from '../watch/history-ids.js'
-import type { StateVersionChange } from './changes.js'
+import type { InPlaceChange, StateVersionChange } from './changes.js'
 import { writeMetaRecord, type HostDatabaseContext } from './meta-record.js'
 import { runTransform } from './transform.js'
 
@@ -63,10 +63,15 @@ interface Duplicate {
  */
 export async function prepareCollectionsForChange(
   init: CollectionsInit,
-  { from, to, made, step }: StateVersionChange
+  change: StateVersionChange
 ): Promise<Pick<StateMeta, 'collections'>> {
+  const { from, to, made, step, inPlace } = change
   const [types, space] = [init.code.object.collections, to.spaces.object]
   const before = from.collections?.[from.spaces.object]
+  if (init.plan.rollBack !== undefined && inPlace !== undefined)
+    return pickCatalogs(
+      updateCatalog(to, space, { rolledBackFrom: from.current, fitting: listFitting(types, change, inPlace) })
+    )
   if (init.plan.rollBack !== undefined || (step !== undefined && 'restoresCollections' in step)) {
     // A kept copy, and the state of a twin, have only been written by the old class.
     if (types.size === 0 || (made === undefined && space !== from.spaces.object)) return {}
@@ -85,6 +90,17 @@ export async function prepareCollectionsForChange(
     Object.entries(before?.indexes ?? {}).filter(([id]) => isUniqueIndexId(id) && !maintained.includes(id))
   )
   return pickCatalogs(updateCatalog(addIndexesToCatalog(to, space, added), space, { former }))
+}
+
+/** Lists the collections that need no validation after a conversion is undone, because the old types have accepted each write. */
+function listFitting(
+  types: CollectionTypes,
+  { made }: StateVersionChange,
+  { code, conversion }: InPlaceChange
+): string[] {
+  const [expected, validated] = [computeFingerprints(types), computeFingerprints(code.types.old)]
+  const reversed = made === undefined ? [] : conversion.layout.rebuilt
+  return [...types.keys()].filter(name => expected[name] === validated[name] && !reversed.includes(name))
 }
 
 /**
@@ -159,11 +175,12 @@ class StateRepair {
 
   /** Returns the state's new catalog. */
   async run(types: CollectionTypes): Promise<CollectionCatalog> {
-    const { indexes: existing, types: written, former, rolledBackFrom } = this.#catalog
+    const { indexes: existing, types: written, former, rolledBackFrom, fitting = [] } = this.#catalog
     const [definitions, prefix] = [listIndexDefinitions(types), toKeySpacePrefix(this.#space)]
-    const fingerprints = Object.fromEntries(Array.from(types, ([name, type]) => [name, type.computeFingerprint()]))
+    const fingerprints = computeFingerprints(types)
     for (const collection of rolledBackFrom === undefined ? [] : mountCollections(types, prefix, existing)) {
       const { name, hasHiddenRules } = collection.type
+      if (fitting.includes(name)) continue
       if (hasHiddenRules || written?.[name] !== fingerprints[name]) await this.#fitEntries(collection)
     }
     const added = nameMissingIndexes(definitions, this.#space, existing, this.#init.random)

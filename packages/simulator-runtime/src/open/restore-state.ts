@@ -1,8 +1,12 @@
-import { InstarError, omitUndefined, type StateMeta, useAndClose } from '@instar/core'
+import { InstarError, omitUndefined, type RestorableState, type StateMeta, useAndClose } from '@instar/core'
+import { symlinkSafeFs } from '@instar/disk'
 import { TableVerifier } from '@instar/disk/level'
+import { toCheckpointPath } from '../state/checkpoints.js'
+import { listConversionKeySpaces, toLossyEntriesKeySpace } from '../state/key-spaces.js'
+import { copyKeySpace } from './changes.js'
 import { markResponsesAsRolledBack } from '../sessions/session-records.js'
 import { writeBatchSynced } from '../state/store.js'
-import { openStateDatabase } from '../state/database.js'
+import { openStateDatabase, type DatabaseWithDirectory } from '../state/database.js'
 import { pickStateVersionFields, retainOldState } from './retained-states.js'
 import { putMetaRecord, readMetaRecord } from '../state/meta.js'
 import { clearUniqueWritesMark, markStatesWithUniqueWrites } from '../state/set-aside.js'
@@ -42,7 +46,10 @@ export async function restoreRetainedState({
         'BadInput',
         `The state in ${directory} does not contain this old state any more. List the kept states again.`
       )
-    const { format, network, spaces, unique, kept = [] } = stored.meta
+    const { format, network, spaces, unique, kept = [], conversions = [] } = stored.meta
+    const imported = chosen.checkpoint && (await importCheckpoint({ db, directory }, chosen))
+    const all = [...conversions, ...(imported?.conversions ?? [])]
+    const object = imported?.object ?? chosen.spaces.object
     const rest = kept.filter(each => each !== chosen)
     const meta: StateMeta = {
       format,
@@ -50,20 +57,48 @@ export async function restoreRetainedState({
       ...pickStateVersionFields(chosen),
       generation: stored.meta.generation + 1,
       // Restore only the object's state. The simulation objects are left without states, so the peer serves no older versions afterwards.
-      spaces: { object: chosen.spaces.object, past: {}, future: {} },
+      spaces: { object, past: {}, future: {} },
       kept: rest,
-      ...omitUndefined({ unique })
+      ...omitUndefined({ unique, conversions: all.length === 0 ? undefined : all })
     }
     // Mark all stored responses as undone, so that retries get an error. The restored state may lack the effects of those calls.
     const layer = await markResponsesAsRolledBack(db, 0)
     const left = { ...stored.meta, spaces: { object: spaces.object, past: {}, future: {} } }
-    const marked = markStatesWithUniqueWrites(
-      clearUniqueWritesMark(meta, chosen.spaces.object),
-      [spaces.object],
-      left.current
-    )
+    const listWithConversions = (state: string): string[] => [
+      state,
+      ...all.flatMap(each => (each.state === state ? [each.space, toLossyEntriesKeySpace(each.space)] : []))
+    ]
+    const unmarked = listWithConversions(object).reduce(clearUniqueWritesMark, meta)
+    const marked = markStatesWithUniqueWrites(unmarked, listWithConversions(spaces.object), left.current)
     putMetaRecord(layer, { className, meta: retainOldState(marked, left, nowMs) })
     await writeBatchSynced(db, deleteSubscriptionHistoryIds(layer))
     return meta
+  })
+}
+
+/**
+ * Copies the state of a checkpoint into the live database, together with its unfinished conversions. They get new key spaces, because the
+ * live database may still use the old ones. The next host builds the indexes.
+ * @throws InstarError StateDamaged, DiskFull
+ */
+async function importCheckpoint({ db, directory }: DatabaseWithDirectory, { generation, spaces }: RestorableState) {
+  const path = toCheckpointPath(directory, generation)
+  // This listing follows no symbolic link, which the service's code could have planted.
+  if (!symlinkSafeFs.list(path).includes('CURRENT'))
+    throw new InstarError('StateDamaged', `The kept state in ${path} is missing: restore another state, or a backup.`)
+  const attempt = Math.floor(Math.random() * 0x1_0000_0000).toString(36)
+  const rename = (space: string): string => `${generation}.${attempt}.${space.split('.').slice(-4).join('.')}`
+  return useAndClose(await openStateDatabase(path, { tables: new TableVerifier() }), async source => {
+    const listed = (await readMetaRecord(source, path))?.meta.conversions ?? []
+    const [object, conversions] = [rename(spaces.object), listed.filter(each => each.state === spaces.object)]
+    const target = { db, signal: new AbortController().signal }
+    await copyKeySpace(target, spaces.object, object, source)
+    for (const { space } of conversions) {
+      const renamed = listConversionKeySpaces(rename(space))
+      for (const [i, each] of listConversionKeySpaces(space).entries())
+        await copyKeySpace(target, each, renamed[i] as string, source)
+    }
+    const moved = { state: object, oldIndexes: {}, sharedIndexes: {} }
+    return { object, conversions: conversions.map(each => ({ ...each, ...moved, space: rename(each.space) })) }
   })
 }

@@ -1,7 +1,10 @@
 import { type HostPlan, omitUndefined, type RestorableState, type StateKeyPrefixes, type StateMeta } from '@instar/core'
+import { createCheckpoint } from '../state/checkpoints.js'
+import type { DatabaseWithDirectory } from '../state/database.js'
 import { listKeySpaces } from '../state/key-spaces.js'
+import { estimateStateSizeBytes } from '../state/state-sizes.js'
 
-type ReplacedState = Omit<RestorableState, 'generation' | 'sinceMs'>
+type ReplacedState = Omit<RestorableState, 'generation' | 'sinceMs' | 'checkpoint'>
 
 /** Returns the fields of the `meta` record that describe one version's state. They are saved with a backup of that state, and restored with it. */
 export function pickStateVersionFields({
@@ -31,7 +34,7 @@ export function retainOldState(meta: StateMeta, oldState: ReplacedState, sinceMs
  */
 export function selectRetainedStateAsRollbackTarget(meta: StateMeta, { chainId }: HostPlan['object']): StateMeta {
   const { kept = [] } = meta
-  const found = kept.findLast(each => each.chainId === chainId)
+  const found = kept.findLast(each => each.chainId === chainId && each.checkpoint === undefined)
   if (meta.before !== undefined || found === undefined) return meta
   // The retained state may lack the states of past simulation objects, because those are saved only in the rollback mode `copy`. Replace
   // each missing one with the simulation object's current state.
@@ -45,6 +48,21 @@ export function retainOldStateIfUnused(meta: StateMeta, oldState: ReplacedState,
   return listKeySpaces(meta.spaces).includes(oldState.spaces.object)
     ? meta
     : retainOldState(meta, { ...oldState, spaces: { object: oldState.spaces.object, past: {}, future: {} } }, sinceMs)
+}
+
+/** Retains the state from before a conversion in place, as a checkpoint. Call it before that conversion is recorded. */
+export async function retainCheckpoint(
+  { db, directory, nowMs }: DatabaseWithDirectory & { readonly nowMs: number },
+  meta: StateMeta,
+  before: StateMeta
+): Promise<StateMeta> {
+  const spaces = { object: before.spaces.object, past: {}, future: {} }
+  const { kept = [] } = retainOldState(meta, { ...before, spaces }, nowMs)
+  const state = kept.at(-1) as RestorableState
+  await createCheckpoint(directory, state.generation)
+  const bundles = (before.conversions ?? []).flatMap(each => (each.state === spaces.object ? each.bundle : []))
+  const checkpoint = { bytes: await estimateStateSizeBytes(db, spaces), bundles }
+  return { ...meta, kept: kept.with(-1, { ...state, checkpoint }) }
 }
 
 /**

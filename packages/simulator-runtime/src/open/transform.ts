@@ -16,6 +16,8 @@ export type StateTransformTask = (states: {
   readonly old: OldStateAccessForTransform
   readonly built: NewStateAccessForTransform
   readonly signal: AbortSignal
+  /** Fails the transform, even if its code catches the error of that read. */
+  readonly onReadError: (error: unknown) => void
 }) => Promise<unknown>
 
 export function createKeySpaceView(access: StateAccess, space: string): PrefixedStateView {
@@ -32,7 +34,7 @@ export function createEntryByEntryTransform(stateMapping: StateMapping): StateTr
     for (const [key, value] of stateMapping.initial.entries) built.bufferWrite(key, value)
     const cursor = new ConversionCursor(stateMapping.sources)
     for (const prefix of stateMapping.sources) {
-      for await (const part of iterateEntryChunks(old.all(toPrefixKeyRange(prefix)))) {
+      for await (const part of iterateEntryChunks(old.all(toPrefixKeyRange(prefix), stateMapping.skipped))) {
         for (const [key, value] of part) {
           try {
             await run.map(key, value, cursor.hasPassed)
@@ -98,7 +100,7 @@ export async function runTransform(
   signal.addEventListener('abort', abandon, { once: true })
   if (signal.aborted) abandon()
   try {
-    const run = await Promise.race([work({ old, built, signal: controller.signal }), stopped])
+    const run = await Promise.race([work({ old, built, signal: controller.signal, onReadError: onUnread }), stopped])
     if (readFailure !== undefined) throw readFailure.error
     await built.flush()
     // Check the type, because an author's whole-state transform can return any value.

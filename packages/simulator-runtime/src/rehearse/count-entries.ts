@@ -18,7 +18,7 @@ import {
   type Finding,
   type TableInventory
 } from '@instar/core'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
+import type { StateDatabase } from '../state/database.js'
 import type { OldAndNew } from '../definition/derive/link.js'
 import { listFieldsWithDeclaredLoss } from '../definition/derive/losses.js'
 import type { CompletedTransform } from '../open/apply-plan.js'
@@ -36,7 +36,7 @@ import {
 } from './state-tables.js'
 
 interface EntryCountInit extends DataCountRequest {
-  readonly db: BinaryLevelDatabase
+  readonly db: StateDatabase
   /** Ends the count, which then reports a gap. */
   readonly signal: AbortSignal
 }
@@ -81,16 +81,20 @@ export async function countDataLostByTransform(
 }
 
 async function findLosses(init: EntryCountInit, transformed: CompletedTransform) {
-  const { collections, run } = transformed
+  const { collections, run, inPlace } = transformed
   // This name accepts every loss outside collections, so it needs no table.
   const declared = init.declared.filter(each => each !== untypedSubject)
-  const old = { ...init, declared, space: transformed.old, collections: collections.old }
-  const next = { ...old, space: transformed.made.object, collections: collections.new }
-  const past = { ...old, space: transformed.made.past, collections: new Map() }
   const successors = findSuccessors(transformed)
+  // A collection that stays in place keeps all its entries. Only a declared loss can empty its fields.
+  const staying = inPlace === undefined ? [] : [...inPlace.layout.kept, ...inPlace.layout.converted]
+  const skipped = staying.filter(name => successors.get(name)?.fields.length === 0)
+  const next = { ...init, declared, skipped, space: transformed.made.object, collections: collections.new }
+  const old = { ...next, db: inPlace?.oldDb ?? init.db, space: transformed.old, collections: collections.old }
+  const past = { ...next, space: transformed.made.past, collections: new Map() }
   const before = await countOldState(old, successors)
   const after = await countNewState(next, before, successors)
   const dropped = run && (await groupByTable(old, before, listDroppedEntries(old, run)))
+  for (const name of staying) dropped?.delete(name)
   const losses = compareTables(before, after, { successors, dropped, declared })
 
   const suspects = losses.filter(({ kind, name }) => kind === 'entries' && !isDeclaredLoss(declared, name))
@@ -103,7 +107,9 @@ async function findLosses(init: EntryCountInit, transformed: CompletedTransform)
   const isPublic = ({ kind, name }: DataLoss): boolean =>
     kind !== 'entries' || collections.old.has(name) || collections.new.has(name) || declared.includes(name)
   const untyped = describeUntypedLosses(confirmed.filter(each => !isPublic(each)))
-  return { entries: before.entries, findings: [...untyped, ...confirmed.filter(isPublic).map(createLossFinding)] }
+  const scanned = sumOf(inPlace?.layout.converted.map(name => before.tables.get(name)?.rows ?? 0) ?? [])
+  const entries = before.entries - scanned + (inPlace?.checked.entries ?? 0)
+  return { entries, findings: [...untyped, ...confirmed.filter(isPublic).map(createLossFinding)] }
 }
 
 /**

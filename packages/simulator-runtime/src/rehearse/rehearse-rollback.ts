@@ -1,10 +1,9 @@
 import { InstarError, messageOf, omitUndefined, type HostPlan, type StateMeta } from '@instar/core'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
 import { applyHostPlanToState, type ApplyHostPlanInit } from '../open/apply-plan.js'
-import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
+import { iterateEntriesExcept, iterateEntryChunks } from '../state/merged-entries.js'
 import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import { toPrefixKeyRange } from '../state/view.js'
-import { verifyEntriesAreReadable } from './verify-state.js'
+import { verifyEntriesAreReadable, type ScannedDatabase } from './verify-state.js'
 
 /** The results of a rehearsed rollback, run right after the upgrade. */
 export interface RollbackRehearsalResult {
@@ -21,7 +20,8 @@ export interface RollbackRehearsalResult {
 interface RollbackRehearsalInit extends Omit<ApplyHostPlanInit, 'nowMs' | 'onProgress'> {
   /** The host plan for the rollback. */
   readonly plan: HostPlan
-  readonly before: StateMeta
+  /** The state before the upgrade, and the database as it was then. */
+  readonly before: ScannedDatabase & { readonly meta: StateMeta }
 }
 
 /**
@@ -35,12 +35,13 @@ export async function rehearseStateRollback(init: RollbackRehearsalInit): Promis
   try {
     const meta = await applyHostPlanToState({ ...init, nowMs: 0, refusesMisfits: true, onProgress: () => undefined })
     const pauseMs = performance.now() - begun
-    const { entries } = await verifyEntriesAreReadable(init, meta.spaces.object, code.object, signal, 'The rollback')
-    return {
-      pauseMs,
-      entries,
-      differs: await countDifferences(db, before.spaces.object, meta.spaces.object, signal)
-    }
+    const after = { ...before, db }
+    const { entries } = await verifyEntriesAreReadable(after, meta.spaces.object, code.object, 'The rollback')
+    const [old, restored] = [
+      iterateKeySpace(before, before.meta.spaces.object),
+      iterateKeySpace(after, meta.spaces.object)
+    ]
+    return { pauseMs, entries, differs: await countDifferences(old, restored, signal) }
   } catch (error) {
     signal.throwIfAborted()
     throw toRollbackRehearsalError(error, plan)
@@ -59,15 +60,8 @@ export function toRollbackRehearsalError(error: unknown, back: HostPlan): Error 
 }
 
 /** Counts the entries in which two states differ. It reads both at the same time, in the order of their keys. */
-async function countDifferences(
-  db: BinaryLevelDatabase,
-  one: string,
-  other: string,
-  signal: AbortSignal
-): Promise<number> {
+async function countDifferences(a: StateEntries, b: StateEntries, signal: AbortSignal): Promise<number> {
   let count = 0
-  const a = iterateKeySpace(db, one)
-  const b = iterateKeySpace(db, other)
   try {
     let [left, right] = [(await a.next()).value, (await b.next()).value]
     while (left !== undefined || right !== undefined) {
@@ -85,11 +79,12 @@ async function countDifferences(
   }
 }
 
+type StateEntries = AsyncGenerator<{ key: string; value: Buffer }, undefined>
+
 /** Yields the entries of a state, without the state's key prefix. */
-async function* iterateKeySpace(
-  db: BinaryLevelDatabase,
-  space: string
-): AsyncGenerator<{ key: string; value: Buffer }, undefined> {
-  for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(toKeySpacePrefix(space)))))
+async function* iterateKeySpace({ db, skipped }: ScannedDatabase, space: string): StateEntries {
+  for await (const part of iterateEntryChunks(
+    iterateEntriesExcept(db, toPrefixKeyRange(toKeySpacePrefix(space)), skipped)
+  ))
     for (const [key, value] of part) yield { key: stripKeySpacePrefix(key), value }
 }

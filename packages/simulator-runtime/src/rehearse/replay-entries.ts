@@ -1,5 +1,5 @@
 import { messageOf, omitUndefined, type StateKeyPrefixes } from '@instar/core'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
+import type { StateDatabase } from '../state/database.js'
 import { formatStateKey } from '../build/entry-converter.js'
 import { LazyStateEntry } from '../build/state-mapping.js'
 import type { FacadeCode } from '../code/facade.js'
@@ -7,6 +7,15 @@ import { mapKeySpacesToCode, type LoadedCode } from '../code/load-code.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
 import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import { toPrefixKeyRange } from '../state/view.js'
+import type { ByteKeyRange } from '../state/write-layer.js'
+import { sampleStateEntries } from './sample-entries.js'
+
+/** The limits of a sample. The replay ends when it reaches one of them. */
+export interface StateSampleLimits {
+  readonly entriesMax: number
+  readonly bytesMax: number
+  readonly durationMsMax: number
+}
 
 /** The result of passing stored entries to the `readEntry` functions of new code. */
 export interface EntryReplayResult {
@@ -18,7 +27,7 @@ export interface EntryReplayResult {
 const namedEntriesMax = 3
 
 interface EntryReplayInit {
-  readonly db: BinaryLevelDatabase
+  readonly db: StateDatabase
   readonly spaces: StateKeyPrefixes
   readonly code: LoadedCode
   /**
@@ -26,8 +35,8 @@ interface EntryReplayInit {
    * running code may be faulty, and loading it could disturb the rehearsal of a version that fixes the fault.
    */
   readonly loadRunning: () => Promise<LoadedCode>
-  /** The time limit of the replay. Entries that are not reached by then are skipped. */
-  readonly durationMsMax: number
+  /** If set, only a sample of the entries is replayed. */
+  readonly sample?: StateSampleLimits | undefined
 }
 
 /**
@@ -35,27 +44,35 @@ interface EntryReplayInit {
  * entry that the running code also rejects does not count as a failure.
  */
 export async function replayStoredEntries(init: EntryReplayInit): Promise<EntryReplayResult> {
-  const { db, spaces, code, loadRunning, durationMsMax } = init
+  const { db, spaces, code, loadRunning, sample } = init
+  const { entriesMax = Infinity, bytesMax = Infinity, durationMsMax = Infinity } = sample ?? {}
   const endMs = performance.now() + durationMsMax
-  let readCount = 0
+  const readers = [...mapKeySpacesToCode(spaces, code)].filter(([, facade]) => facade.readEntry !== undefined)
+  const ranges = readers.map(([space]) => toPrefixKeyRange(toKeySpacePrefix(space)))
+  let [readCount, bytes] = [0, 0]
   let refused: EntryReplayResult['refused']
   let running: Map<string, FacadeCode> | undefined
-  for (const [space, facade] of mapKeySpacesToCode(spaces, code)) {
-    if (facade.readEntry === undefined) continue
-    for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(toKeySpacePrefix(space)))))
-      for (const [key, value] of part) {
-        if (performance.now() > endMs) return { readCount, ...omitUndefined({ refused }) }
-        readCount++
-        const entry = new LazyStateEntry(stripKeySpacePrefix(key), value)
-        const error = await validateEntry(facade, entry)
-        if (error === undefined) continue
-        running ??= mapKeySpacesToCode(spaces, await loadRunning())
-        if ((await validateEntry(running.get(space), entry)) !== undefined) continue
-        const keys = [...(refused?.keys ?? []), formatStateKey(key)].slice(0, namedEntriesMax)
-        refused = { error, ...refused, keys, count: (refused?.count ?? 0) + 1 }
-      }
+  for await (const part of (sample === undefined ? listInOrder : sampleStateEntries)(db, ranges)) {
+    const [space = '', facade] = readers.find(([each]) => part[0]?.[0].startsWith(toKeySpacePrefix(each))) ?? []
+    for (const [key, value] of part) {
+      if (readCount >= entriesMax || bytes >= bytesMax || performance.now() > endMs)
+        return { readCount, ...omitUndefined({ refused }) }
+      readCount++
+      bytes += key.length + value.length
+      const entry = new LazyStateEntry(stripKeySpacePrefix(key), value)
+      const error = await validateEntry(facade, entry)
+      if (error === undefined) continue
+      running ??= mapKeySpacesToCode(spaces, await loadRunning())
+      if ((await validateEntry(running.get(space), entry)) !== undefined) continue
+      const keys = [...(refused?.keys ?? []), formatStateKey(key)].slice(0, namedEntriesMax)
+      refused = { error, ...refused, keys, count: (refused?.count ?? 0) + 1 }
+    }
   }
   return { readCount, ...omitUndefined({ refused }) }
+}
+
+async function* listInOrder(db: StateDatabase, ranges: readonly ByteKeyRange[]) {
+  for (const range of ranges) yield* iterateEntryChunks(iterateStoredEntries(db, range))
 }
 
 /**

@@ -6,42 +6,39 @@
 // exactly once.
 
 import { useAndClose } from '@instar/core'
-import type { BinaryLevelDatabase, LevelSnapshot } from '@instar/disk/level'
-
-/** The keys from `gte` (inclusive) to `lt` (exclusive). */
-export interface BufferKeyRange {
-  readonly gte: Buffer
-  readonly lt: Buffer
-}
+import type { StateDatabase } from '../state/database.js'
+import { iterateStoredEntries } from '../state/merged-entries.js'
+import type { ByteKey, ByteKeyRange } from '../state/write-layer.js'
 
 const entriesPerRange = 16
 
 /** Returns the entries of these ranges in small chunks, in an order that reaches many different key prefixes early. */
 export async function* sampleStateEntries(
-  db: BinaryLevelDatabase,
-  snapshot: LevelSnapshot,
-  ranges: readonly BufferKeyRange[]
-): AsyncGenerator<Array<[Buffer, Buffer]>, void> {
+  db: StateDatabase,
+  ranges: readonly ByteKeyRange[]
+): AsyncGenerator<Array<[ByteKey, Buffer]>, void> {
+  const take = (range: ByteKeyRange, limit: number, reverse = false) =>
+    useAndClose(iterateStoredEntries(db, range, { reverse, limit }), entries => entries.next(limit))
   const queue = [...ranges]
-  for (const { gte, lt } of queue) {
-    const iterator = db.iterator({ gte, lt, snapshot })
+  for (const range of queue) {
     // The database may return fewer entries than requested if they are large, so a short chunk does not mean that the range has ended.
-    const part = await useAndClose(iterator, () => iterator.nextv(entriesPerRange))
+    const part = await take(range, entriesPerRange)
     const [taken] = part.at(-1) ?? []
     if (taken === undefined) continue
     yield part
-    const rest = { gt: taken, lt, snapshot, limit: 1 }
-    const [first] = await db.keys(rest).all()
+    const rest = { ...range, lower: taken, lowerInside: false }
+    const [first] = (await take(rest, 1))[0] ?? []
     if (first === undefined) continue
-    const [last = first] = await db.keys({ ...rest, reverse: true }).all()
+    const [last = first] = (await take(rest, 1, true))[0] ?? []
     const middle = findMiddleKey(first, last)
-    queue.push({ gte: first, lt: middle }, { gte: middle, lt })
+    queue.push({ ...rest, upper: middle, upperInside: false }, { ...rest, lower: middle, lowerInside: true })
   }
 }
 
 /** Returns a short key between `first` (exclusive) and `last` (inclusive). If the two are equal, returns that key. */
-function findMiddleKey(first: Buffer, last: Buffer): Buffer {
-  const at = last.findIndex((byte, i) => byte !== first[i])
-  if (at < 0) return last
-  return Buffer.concat([last.subarray(0, at), Buffer.of(Math.ceil(((first[at] ?? 0) + last.readUInt8(at)) / 2))])
+function findMiddleKey(first: ByteKey, last: ByteKey): ByteKey {
+  let at = 0
+  while (at < last.length && last[at] === first[at]) at++
+  if (at === last.length) return last
+  return last.slice(0, at) + String.fromCharCode(Math.ceil(((first.charCodeAt(at) || 0) + last.charCodeAt(at)) / 2))
 }

@@ -2,25 +2,28 @@
 // top-level fields are the columns. Each other sublevel or key prefix is a table without columns.
 
 import { isDeclaredLoss, nameSuggestsTemporaryData, toOneLine, type TableInventory } from '@instar/core'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
+import type { StateDatabase } from '../state/database.js'
 import { splitSublevelKey } from '../build/state-mapping.js'
 import type { CollectionType, CollectionTypes } from '../collections/collection-type.js'
+import { toCollectionPrefix } from '../collections/indexes.js'
 import { decodeStoredValue } from '../collections/stored-value.js'
 import { inspectValidator } from '../definition/derive/shapes/inspect.js'
 import { listUnionOptions } from '../definition/derive/shapes/shape.js'
 import { isObjectWithFields } from '../definition/derive/values.js'
 import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/key-spaces.js'
-import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
+import { iterateEntriesExcept, iterateEntryChunks } from '../state/merged-entries.js'
 import { toPrefixKeyRange } from '../state/view.js'
 import { byteKeyToBuffer, type ByteKey } from '../state/write-layer.js'
 
 /** One state in the rehearsal's copy. A scan of it throws once `signal` has aborted. */
 export interface CountedState {
-  readonly db: BinaryLevelDatabase
+  readonly db: StateDatabase
   readonly space: string
   readonly collections: CollectionTypes
   /** The names of the data that the authors drop on purpose. */
   readonly declared: readonly string[]
+  /** The names of the collections that cannot have lost anything, and are not read. */
+  readonly skipped: readonly string[]
   readonly signal: AbortSignal
 }
 
@@ -68,8 +71,10 @@ export async function countTables(state: CountedState, { known, othersMax }: Tab
 }
 
 /** Yields all entries of a state in chunks. */
-export async function* scanState({ db, space, signal }: CountedState): AsyncGenerator<readonly StoredEntry[]> {
-  for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(toKeySpacePrefix(space))))) {
+export async function* scanState({ db, space, skipped, signal }: CountedState): AsyncGenerator<readonly StoredEntry[]> {
+  const prefix = toKeySpacePrefix(space)
+  const prefixes = skipped.map(name => toCollectionPrefix(prefix, name))
+  for await (const part of iterateEntryChunks(iterateEntriesExcept(db, toPrefixKeyRange(prefix), prefixes))) {
     signal.throwIfAborted()
     yield part
   }

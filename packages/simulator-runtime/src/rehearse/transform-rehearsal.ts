@@ -6,19 +6,28 @@ import {
   type HostPlan,
   type StateMeta
 } from '@instar/core'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
 import { defaultHostLimits } from '../default-limits.js'
 import type { HostRuntimeInit } from '../host-types.js'
 import { applyHostPlanToState } from '../open/apply-plan.js'
-import { openStateDatabase, toStateDatabaseError, type DatabaseWithDirectory } from '../state/database.js'
+import { findInPlaceCode, listStayingPrefixes } from '../build/in-place-mapping.js'
+import { ConvertingDatabase } from '../conversion/converting-database.js'
+import { mountConversions } from '../open/conversions.js'
+import { openStateCopy, toStateDatabaseError } from '../state/database.js'
+import { listKeySpaces, toKeySpacePrefix } from '../state/key-spaces.js'
+import type { ByteKey } from '../state/write-layer.js'
 import { type LoadedCode, loadHostPlanCode, mapKeySpacesToCode } from '../code/load-code.js'
 import { readMetaRecord } from '../state/meta.js'
 import { rehearseStateRollback, type RollbackRehearsalResult } from './rehearse-rollback.js'
 import { countDataLostByTransform } from './count-entries.js'
-import { runAuthorVerifyFunction, verifyEntriesAreReadable } from './verify-state.js'
-import { replayStoredEntries, type EntryReplayResult } from './replay-entries.js'
+import {
+  runAuthorVerifyFunction,
+  verifyEntriesAreReadable,
+  type EntryTotals,
+  type ScannedDatabase
+} from './verify-state.js'
+import { replayStoredEntries, type EntryReplayResult, type StateSampleLimits } from './replay-entries.js'
 
-/** The input of a rehearsal (a dry run of an upgrade). `stateDirectory` must hold a copy of the state. */
+/** The input of a rehearsal (a dry run of an upgrade). `stateDirectory` must hold a copy of the state, from `shareDatabase`. */
 export interface TransformRehearsalInit extends Pick<
   HostRuntimeInit,
   'plan' | 'network' | 'load' | 'stateDirectory' | 'random' | 'onProgress'
@@ -38,8 +47,11 @@ export interface TransformRehearsalResult {
    */
   readonly transformMs: number
   readonly pauseMs: number
-  readonly entries: number
-  readonly bytes: number
+  /** The version of the copied state. */
+  readonly stateVersion: number
+  /** The entries before and after the upgrade. They leave out the collections that a derived upgrade does not change. */
+  readonly before: EntryTotals
+  readonly after: EntryTotals
   /** The classes that have no `readEntry` function, so that the entries of their states could not be checked. */
   readonly unread: readonly string[]
   /** The results of the rehearsed rollback. Present only if there is a reverse transform. */
@@ -79,39 +91,55 @@ export class TransformRehearsal {
    * @throws InstarError TransformFailed, TransformTimeout, DiskFull, StateDamaged, Stopped
    */
   async run(counts?: DataCountRequest): Promise<TransformRehearsalResult> {
-    const replayed = this.#init.running && (await this.replay(Infinity))
-    const begun = performance.now()
-    return this.#withCopy(async (place, before) => {
-      const watch = new TransformStopwatch()
-      const { meta, count } = await this.#applyPlanToState(place.db, watch, counts)
-      const pauseMs = performance.now() - begun - watch.besideMs - this.#estimateWorkBeforePauseMs(watch, before)
-      const examined = await this.#verifyStates(place, meta, replayed && before)
-      const back = await this.#rollBack(place, before)
-      return { transformMs: watch.transformMs, pauseMs, ...examined, ...omitUndefined({ back, replayed, count }) }
+    const { signal } = this.#init
+    return this.#withCopy(async (db, start) => {
+      const replayed = this.#init.running && (await this.#replayOn(db, start))
+      const old = { db: db.fork({ isFrozen: true }), signal, skipped: this.#listStayingPrefixes(start), meta: start }
+      const scanned = await countEntries(old, start)
+      const [begun, watch] = [performance.now(), new TransformStopwatch()]
+      const total = old.skipped.length === 0 ? scanned.entries : undefined
+      const { meta, count, checked } = await this.#applyPlanToState(db, watch, { counts, total })
+      const pauseMs = performance.now() - begun - watch.besideMs - this.#estimateWorkBeforePauseMs(watch, start)
+      const { unread, ...verified } = await this.#verifyStates({ ...old, db }, meta, replayed && start)
+      const back = await this.#rollBack(db, old)
+      return {
+        stateVersion: start.current,
+        transformMs: watch.transformMs,
+        pauseMs,
+        before: addTotals(scanned, checked),
+        after: addTotals(verified, checked),
+        unread,
+        ...omitUndefined({ back: back && { ...back, entries: back.entries + checked.entries }, replayed, count })
+      }
     })
   }
 
   /**
-   * Checks that the new code can read the existing entries; see `replayStoredEntries`. This check runs no upgrade, so a copy with only a
-   * sample of the entries is enough.
-   *
+   * Checks that the new code can read a sample of the existing entries; see `replayStoredEntries`. It runs no upgrade.
    * @throws InstarError BundleLoadFailed, DiskFull, StateDamaged, Stopped
    */
-  replay(durationMsMax: number): Promise<EntryReplayResult> {
+  replay(sample: StateSampleLimits): Promise<EntryReplayResult & Pick<TransformRehearsalResult, 'stateVersion'>> {
+    return this.#withCopy(async (db, meta) => ({
+      ...(await this.#replayOn(db, meta, sample)),
+      stateVersion: meta.current
+    }))
+  }
+
+  #replayOn(db: ConvertingDatabase, { spaces }: StateMeta, sample?: StateSampleLimits): Promise<EntryReplayResult> {
     const { running, load } = this.#init
     const code = this.#code
     invariant(code !== undefined && running !== undefined, 'a replay has the new code and the running plan')
-    const loadRunning = (): Promise<LoadedCode> => loadHostPlanCode(running, load)
-    return this.#withCopy(({ db }, { spaces }) => replayStoredEntries({ db, spaces, code, loadRunning, durationMsMax }))
+    return replayStoredEntries({ db, spaces, code, loadRunning: () => loadHostPlanCode(running, load), sample })
   }
 
-  async #withCopy<T>(work: (place: DatabaseWithDirectory, meta: StateMeta) => Promise<T>): Promise<T> {
-    const { stateDirectory: directory, signal } = this.#init
-    const db = await openStateDatabase(directory)
+  async #withCopy<T>(work: (db: ConvertingDatabase, meta: StateMeta) => Promise<T>): Promise<T> {
+    const { stateDirectory: directory, signal, load } = this.#init
+    const db = new ConvertingDatabase(await openStateCopy(directory))
     try {
       const found = await readMetaRecord(db, directory)
       invariant(found !== undefined, 'the copy of a state has a record')
-      return await work({ db, directory }, found.meta)
+      await mountConversions({ db, load }, found.meta)
+      return await work(db, found.meta)
     } catch (error) {
       signal.throwIfAborted()
       throw toStateDatabaseError(error, directory)
@@ -120,42 +148,62 @@ export class TransformRehearsal {
     }
   }
 
-  async #applyPlanToState(db: BinaryLevelDatabase, watch: TransformStopwatch, counts: DataCountRequest | undefined) {
+  /** Lists the key prefixes of the collections that the upgrade leaves in place. Its own pass is the only one over them. */
+  #listStayingPrefixes({ current, spaces }: StateMeta): ByteKey[] {
+    const { plan } = this.#init
+    const step = plan.steps.find(each => each.from >= current && each.transform !== 'none')
+    const code = step && findInPlaceCode(plan, step, this.#code?.steps.get(step.to))
+    return code === undefined ? [] : listStayingPrefixes(code.layout, toKeySpacePrefix(spaces.object))
+  }
+
+  async #applyPlanToState(
+    db: ConvertingDatabase,
+    watch: TransformStopwatch,
+    { counts, total }: { readonly counts: DataCountRequest | undefined; readonly total: number | undefined }
+  ) {
     invariant(this.#code !== undefined, 'a rehearsal loads its code before it runs it')
     const { steps } = this.#code
     let count: DataCount | undefined
+    let checked: EntryTotals = { entries: 0, bytes: 0 }
     const meta = await applyHostPlanToState({
       ...this.#init,
       db,
       directory: this.#init.stateDirectory,
       code: this.#code,
+      isCopy: true,
       // The value of `nowMs` does not matter here. It is used only as the timestamp of retained old states.
       nowMs: 0,
       onProgress: progress => {
         watch.onProgress(progress)
-        this.#init.onProgress(progress)
+        this.#init.onProgress(
+          progress.stage === 'transforming' ? { ...progress, ...omitUndefined({ total }) } : progress
+        )
       },
       onTransformed: async transformed => {
+        checked = transformed.inPlace?.checked ?? checked
         if (counts === undefined) return
         // Limit the count's time, because a rehearsal that times out would fail the version.
         const init = { ...counts, db, signal: AbortSignal.timeout(this.#init.plan.limits.transformMs) }
         count = await watch.runUntimed(() => countDataLostByTransform(init, transformed, count))
       },
-      onChanged: async change => {
+      onChanged: async (change, oldDb) => {
         const stepCode = steps.get(change.to.current)
         if (stepCode === undefined) return
         await watch.runUntimed(() =>
-          runAuthorVerifyFunction({ db, directory: this.#init.stateDirectory }, stepCode, change)
+          runAuthorVerifyFunction({ db, directory: this.#init.stateDirectory }, stepCode, change, oldDb)
         )
       }
     })
-    return { meta, count }
+    return { meta, count, checked }
   }
 
   /** Rolls back immediately after the upgrade, as if the trial had failed. */
-  async #rollBack(place: DatabaseWithDirectory, before: StateMeta): Promise<RollbackRehearsalResult | undefined> {
-    if (this.#init.back === undefined || this.#backCode === undefined) return undefined
-    return rehearseStateRollback({ ...this.#init, ...place, plan: this.#init.back, code: this.#backCode, before })
+  async #rollBack(
+    db: ConvertingDatabase,
+    before: ScannedDatabase & { readonly meta: StateMeta }
+  ): Promise<RollbackRehearsalResult | undefined> {
+    const [{ back: plan, stateDirectory: directory }, code] = [this.#init, this.#backCode]
+    return plan && code && rehearseStateRollback({ ...this.#init, db, directory, plan, code, before, isCopy: true })
   }
 
   /**
@@ -163,17 +211,16 @@ export class TransformRehearsal {
    * that state's entries.
    */
   async #verifyStates(
-    place: DatabaseWithDirectory,
+    place: ScannedDatabase,
     { spaces }: StateMeta,
     replayed: StateMeta | undefined
-  ): Promise<Pick<TransformRehearsalResult, 'entries' | 'bytes' | 'unread'>> {
+  ): Promise<EntryTotals & Pick<TransformRehearsalResult, 'unread'>> {
     const found = { entries: 0, bytes: 0, unread: [] as string[] }
     const code = this.#code
     invariant(code !== undefined, 'a rehearsal loads its code before it runs it')
     const checked = new Set(replayed && mapKeySpacesToCode(replayed.spaces, code).values())
     for (const [space, facade] of mapKeySpacesToCode(spaces, code)) {
-      const reader = checked.has(facade) ? { ...facade, readEntry: undefined } : facade
-      const { entries, bytes } = await verifyEntriesAreReadable(place, space, reader, this.#init.signal)
+      const { entries, bytes } = await verifyEntriesAreReadable(place, space, checked.has(facade) ? undefined : facade)
       found.entries += entries
       found.bytes += bytes
       if (entries > 0 && facade.readEntry === undefined)
@@ -192,6 +239,16 @@ export class TransformRehearsal {
     const left = Math.min(1, defaultHostLimits.buildLastRoundMax / Math.max(1, read.get(step.to) ?? 0))
     return transformMs * (1 - left)
   }
+}
+
+async function countEntries(place: ScannedDatabase, { spaces }: StateMeta): Promise<EntryTotals> {
+  let totals = { entries: 0, bytes: 0 }
+  for (const space of listKeySpaces(spaces)) totals = addTotals(totals, await verifyEntriesAreReadable(place, space))
+  return totals
+}
+
+function addTotals(a: EntryTotals, b: EntryTotals): EntryTotals {
+  return { entries: a.entries + b.entries, bytes: a.bytes + b.bytes }
 }
 
 class TransformStopwatch {

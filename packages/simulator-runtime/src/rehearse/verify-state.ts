@@ -4,11 +4,17 @@ import { LazyStateEntry } from '../build/state-mapping.js'
 import { formatStateKey } from '../build/entry-converter.js'
 import type { FacadeCode } from '../code/facade.js'
 import type { UpgradeStepCode } from '../code/load-code.js'
-import { type DatabaseWithDirectory, findDiskOrSystemError, toStateDatabaseError } from '../state/database.js'
+import {
+  type DatabaseWithDirectory,
+  findDiskOrSystemError,
+  type StateDatabase,
+  toStateDatabaseError
+} from '../state/database.js'
 import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import type { StateVersionChange } from '../open/changes.js'
 import { createKeySpaceView } from '../open/transform.js'
-import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
+import type { ByteKey } from '../state/write-layer.js'
+import { iterateEntriesExcept, iterateEntryChunks } from '../state/merged-entries.js'
 import { type PrefixedStateView, toPrefixKeyRange } from '../state/view.js'
 import { indexSpacesOf, mountCollections } from '../collections/catalog.js'
 import type { CollectionTypes } from '../collections/collection-type.js'
@@ -16,30 +22,32 @@ import { createCollectionViews } from '../collections/collection-view.js'
 
 /**
  * Runs the author's `verify` function on the states before and after one upgrade step.
+ * @param oldDb the database as it shows the state before the step
  * @throws InstarError TransformFailed, with the message of the error that `verify` throws
  */
 export async function runAuthorVerifyFunction(
   { db, directory }: DatabaseWithDirectory,
   { verify, collections }: UpgradeStepCode,
-  { from, to }: StateVersionChange
+  { from, to }: StateVersionChange,
+  oldDb: StateDatabase
 ): Promise<void> {
   if (verify === undefined) return
   let readError: unknown
-  const access = new OldStateAccessForTransform(db, error => (readError ??= error))
-  const view = (space: string | undefined): PrefixedStateView =>
-    createKeySpaceView(access, space ?? `${to.spaces.object}.none`)
-  const viewCollections = (types: CollectionTypes, meta: StateMeta) =>
-    createCollectionViews(
-      access,
-      mountCollections(types, toKeySpacePrefix(meta.spaces.object), indexSpacesOf(meta, meta.spaces.object))
-    )
+  const open = (source: StateDatabase, meta: StateMeta, types: CollectionTypes) => {
+    const { spaces } = meta
+    const access = new OldStateAccessForTransform(source, error => (readError ??= error))
+    const mounted = mountCollections(types, toKeySpacePrefix(spaces.object), indexSpacesOf(meta, spaces.object))
+    const view = (space = `${spaces.object}.none`): PrefixedStateView => createKeySpaceView(access, space)
+    return { view, collections: createCollectionViews(access, mounted) }
+  }
+  const [old, next] = [open(oldDb, from, collections.old), open(db, to, collections.new)]
   const states = {
-    oldState: view(from.spaces.object),
-    newState: view(to.spaces.object),
-    futureState: view(from.spaces.future[to.revision]),
-    pastState: view(to.spaces.past[from.revision]),
-    oldCollections: viewCollections(collections.old, from),
-    newCollections: viewCollections(collections.new, to)
+    oldState: old.view(from.spaces.object),
+    newState: next.view(to.spaces.object),
+    futureState: old.view(from.spaces.future[to.revision]),
+    pastState: next.view(to.spaces.past[from.revision]),
+    oldCollections: old.collections,
+    newCollections: next.collections
   }
   try {
     await verify(states)
@@ -52,28 +60,42 @@ export async function runAuthorVerifyFunction(
   }
 }
 
+/** The number of some entries, and the size of their keys and values. */
+export interface EntryTotals {
+  readonly entries: number
+  readonly bytes: number
+}
+
+/** A database in a rehearsal. */
+export interface ScannedDatabase {
+  readonly db: StateDatabase
+  readonly signal: AbortSignal
+  /** The key prefixes of the collections that a conversion in place has checked, or does not change. */
+  readonly skipped: readonly ByteKey[]
+}
+
 /**
  * Checks that a class can read every entry of its state, by its collections and the author's function `readEntry`.
  *
+ * @param code omit it to only count the entries
  * @param maker the code that built the state, for messages
  * @throws InstarError TransformFailed, which names the first entry that the class cannot read
  */
 export async function verifyEntriesAreReadable(
-  { db }: DatabaseWithDirectory,
+  { db, signal, skipped }: ScannedDatabase,
   space: string,
-  code: FacadeCode,
-  signal: AbortSignal,
+  code?: FacadeCode,
   maker = 'The upgrade'
-): Promise<{ readonly entries: number; readonly bytes: number }> {
+): Promise<EntryTotals> {
   const prefix = toKeySpacePrefix(space)
   let entries = 0
   let bytes = 0
-  for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(prefix)))) {
+  for await (const part of iterateEntryChunks(iterateEntriesExcept(db, toPrefixKeyRange(prefix), skipped))) {
     signal.throwIfAborted()
     for (const [key, value] of part) {
       entries++
       bytes += key.length - prefix.length + value.byteLength
-      if (code.readEntry !== undefined) await assertEntryIsReadable(code, key, value, maker)
+      if (code?.readEntry !== undefined) await assertEntryIsReadable(code, key, value, maker)
     }
   }
   return { entries, bytes }

@@ -1,5 +1,5 @@
 import { CallError, type CallErrorDetail, InFlightMap, invariant, isCallErrorCode, omitUndefined } from '@instar/core'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
+import type { StateDatabase } from '../state/database.js'
 import { decodeRecordFields, encodeValue } from '../codec/codec.js'
 import type { EncodedCallResult, HttpResponseHead } from '../host-types.js'
 import { type ByteKey, byteKeyToBuffer, WriteLayer } from '../state/write-layer.js'
@@ -77,7 +77,7 @@ export function extractStoredOutcome(record: Buffer | undefined, method: string)
 }
 
 export async function forEachSessionRecord(
-  db: BinaryLevelDatabase,
+  db: StateDatabase,
   onRecord: (session: string, seq: number, head: SessionRecordHeader, key: ByteKey) => void
 ): Promise<void> {
   await forEachSessionEntry(db, (key, value) => {
@@ -86,10 +86,7 @@ export async function forEachSessionRecord(
   })
 }
 
-async function forEachSessionEntry(
-  db: BinaryLevelDatabase,
-  onEntry: (key: ByteKey, value: Buffer) => void
-): Promise<void> {
+async function forEachSessionEntry(db: StateDatabase, onEntry: (key: ByteKey, value: Buffer) => void): Promise<void> {
   for await (const part of iterateEntryChunks(
     iterateStoredEntries(db, sessionKeyRange, { reverse: false, limit: -1 }),
     1000
@@ -102,7 +99,7 @@ async function forEachSessionEntry(
  * request gets an error. Rerunning the request is not safe, because it would repeat its calls to other peers.
  * @param version the version that the peer rolls back to. Responses from later versions are marked.
  */
-export async function markResponsesAsRolledBack(db: BinaryLevelDatabase, version: number): Promise<WriteLayer> {
+export async function markResponsesAsRolledBack(db: StateDatabase, version: number): Promise<WriteLayer> {
   const layer = new WriteLayer()
   const marked = (record: Buffer): Buffer => {
     const [ranAt, method, kind] = decodeBody(record)
@@ -194,7 +191,7 @@ export class SessionRecordGrouper {
     return this.#groups.get(seq)?.key ?? `s!${this.#session}!${seq.toString(16).padStart(14, '0')}`
   }
 
-  read(db: BinaryLevelDatabase, seq: number): Buffer | undefined {
+  read(db: StateDatabase, seq: number): Buffer | undefined {
     const key = this.keyOf(seq)
     const value = db.getSync(byteKeyToBuffer(key))
     return value && unpackSessionRecords(key, value).find(([each]) => each === seq)?.[1]

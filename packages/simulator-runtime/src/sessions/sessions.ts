@@ -1,6 +1,6 @@
 import { hash, randomBytes } from 'node:crypto'
 import { CallError, InFlightMap } from '@instar/core'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
+import type { StateDatabase } from '../state/database.js'
 import type { HostCallRequest, HostRuntimeLimits } from '../host-types.js'
 import type { ByteKey, WriteLayer } from '../state/write-layer.js'
 import { createBusyError } from '../code/call-errors.js'
@@ -105,7 +105,7 @@ interface SessionOwner extends IdleSessionCounts {
  * are never deleted. Each {@link SessionQuotaKind} has a pool of its own, so that strangers cannot evict the sessions of admitted callers or outboxes.
  */
 export class SessionTable {
-  readonly #db: BinaryLevelDatabase
+  readonly #db: StateDatabase
   readonly #limits: SessionLimits
   readonly #version: number
   readonly #sessions = new Map<string, Session>()
@@ -119,13 +119,13 @@ export class SessionTable {
   /** Keys of the records of deleted sessions. The next batch deletes these records. */
   #evictedKeys: ByteKey[] = []
 
-  private constructor(db: BinaryLevelDatabase, limits: SessionLimits, version: number) {
+  private constructor(db: StateDatabase, limits: SessionLimits, version: number) {
     this.#db = db
     this.#limits = limits
     this.#version = version
   }
 
-  static async load(db: BinaryLevelDatabase, limits: SessionLimits, version: number): Promise<SessionTable> {
+  static async load(db: StateDatabase, limits: SessionLimits, version: number): Promise<SessionTable> {
     const sessions = new SessionTable(db, limits, version)
     await forEachSessionRecord(db, (name, seq, { doneBelow, use }, key) => {
       const session = sessions.#sessions.get(name) ?? sessions.#add(name)

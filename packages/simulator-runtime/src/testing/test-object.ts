@@ -15,6 +15,7 @@ import {
   toCallError
 } from '@instar/core'
 import { resolveRealPath } from '@instar/disk'
+import { shareDatabase } from '@instar/disk/level'
 import {
   commitStatusMethodName,
   decodeValue,
@@ -33,7 +34,6 @@ import {
   type ClassMembers,
   type MemberWithGroups
 } from '../members.js'
-import type { CopiedState, StateSampleLimits } from '../rehearse/copy-state.js'
 import { TransformRehearsal } from '../rehearse/transform-rehearsal.js'
 import { mergeExampleConfigs } from './example-config.js'
 import { runDueTimers } from './run-timers.js'
@@ -307,24 +307,24 @@ export class TestObject {
   /**
    * Builds the new state for the upgrade to this version in advance, as far as that is possible while calls continue. {@link upgrade} uses
    * the result.
+   * @param isRehearsed whether the last {@link rehearse} has passed. Only the entries that have changed since then need a check
    */
-  prepare(version: number, signal: AbortSignal = new AbortController().signal): Promise<void> {
+  prepare(version: number, signal: AbortSignal = new AbortController().signal, isRehearsed = false): Promise<void> {
     return this.#prepareFor(
       this.#plans.buildPlan(computeServedVersionsAfterUpgrade(this.#servedVersions, version)),
-      signal
+      signal,
+      isRehearsed
     )
   }
 
   /** Copies the current state, and prepares a test of the upgrade on this copy. */
-  async rehearse(
-    version: number,
-    sample?: StateSampleLimits
-  ): Promise<{ readonly copied: CopiedState; readonly rehearsal: TransformRehearsal }> {
+  async rehearse(version: number): Promise<TransformRehearsal> {
     const to = join(this.#init.directory, `copy-${++this.#copies}`)
     const { signal } = new AbortController()
-    const copied = await this.#host.copyState(to, { signal, sample, onProgress: () => undefined })
+    this.#host.noteWrites(true)
+    await shareDatabase(this.#directory, to, `${to}-tables`)
     const plan = this.#plans.buildPlan(computeServedVersionsAfterUpgrade(this.#servedVersions, version))
-    const steps = plan.steps.filter(step => step.to > copied.meta.current)
+    const steps = plan.steps.filter(step => step.to > this.#servedVersions.current)
     const rehearsal = new TransformRehearsal({
       plan,
       ...(planLeavesStateUnchanged({ steps }) && { running: this.#plans.buildPlan(this.#servedVersions) }),
@@ -337,7 +337,7 @@ export class TestObject {
       signal
     })
     await rehearsal.load()
-    return { copied, rehearsal }
+    return rehearsal
   }
 
   /** Upgrades through all versions up to `version` in one operation. */
@@ -362,6 +362,12 @@ export class TestObject {
   /** Ends the trial. After that, the upgrade cannot be rolled back. */
   commit(): Promise<StateMeta> {
     return this.#switchHost({ onTrial: false })
+  }
+
+  /** Lets the retained states of earlier versions expire. Resolves when the sweeps that have waited for them have ended. */
+  async sweep(): Promise<void> {
+    await this.#host.keepStates([])
+    await this.#host.swept()
   }
 
   /** Stops serving this version and all older ones. */
@@ -392,10 +398,11 @@ export class TestObject {
     for (const each of [this.#host, ...this.#crashedHosts]) await each.close()
   }
 
-  async #prepareFor(plan: HostPlan, signal: AbortSignal): Promise<void> {
+  async #prepareFor(plan: HostPlan, signal: AbortSignal, isRehearsed = false): Promise<void> {
     const next = this.#init.versions[plan.object.version - 1]
-    const indexes = listIndexDefinitions(compileCollections((next?.instar === 'upgrade' ? next.to : next)?.collections))
-    return this.#host.prepare(plan, indexes, signal)
+    const { collections } = (next?.instar === 'upgrade' ? next.to : next) ?? {}
+    const indexes = collections && listIndexDefinitions(compileCollections(collections))
+    return this.#host.prepare({ plan, indexes, isRehearsed }, signal)
   }
 
   async #callItself(call: OutgoingCall): Promise<Uint8Array> {
@@ -443,6 +450,7 @@ export class TestObject {
       await this.#prepareFor(plan, new AbortController().signal)
     } catch (error) {
       this.#servedVersions = last
+      this.#host.resumeAfterFailedSwitch()
       throw error
     }
     await this.#host.drain(testDrainTimeoutMs)

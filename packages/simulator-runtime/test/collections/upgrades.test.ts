@@ -96,7 +96,7 @@ describe('a patch', () => {
     const { object, write, read } = await startStore([plain, unique])
     await write(plain, ({ users }) => Promise.all(['a', 'b'].map(key => users.put(key, { email: 'same' }))))
     const message = 'the entries "users/a" and "users/b" have the same email in the unique index byEmail'
-    await expect((await object.rehearse(2)).rehearsal.run()).rejects.toThrow(message)
+    await expect((await object.rehearse(2)).run()).rejects.toThrow(message)
     await expect(object.upgrade()).rejects.toThrow(message)
     expect(await read(plain, ({ users }) => users.keys().all())).toEqual(['a', 'b'])
   })
@@ -108,7 +108,7 @@ describe('a patch', () => {
     it('is stopped by an entry that lacks the field', async () => {
       const { object, write } = await startStore([plain, next])
       await write(plain, ({ users }) => users.put('a', { email: 'a' }))
-      const { replayed } = await (await object.rehearse(2)).rehearsal.run()
+      const { replayed } = await (await object.rehearse(2)).run()
       expect(replayed?.refused?.error).toContain('id is missing, and its default is a time or a random value')
     })
 
@@ -131,7 +131,7 @@ describe('a patch', () => {
     await write(raw, (_, state) =>
       Promise.all(Object.entries(entries).map(entry => state.sublevel('users').put(...entry)))
     )
-    const { replayed } = await (await object.rehearse(2)).rehearsal.run()
+    const { replayed } = await (await object.rehearse(2)).run()
     expect(replayed?.refused).toMatchObject({
       keys: ['"users/b"', '"users/c"'],
       error: expect.stringContaining('email:') as string

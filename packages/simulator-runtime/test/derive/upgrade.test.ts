@@ -246,7 +246,7 @@ describe('a derived transform', () => {
     ['`down` does not restore value.summary', issue, { ...old, summary: 'undeclared' }]
   ])('fails its rehearsal if %s', async (cause, mistake, value) => {
     const { object } = await start(defineUpgrade({ ...parts, changes: [mistake] }), storing({ '!issues!1': value }))
-    const { rehearsal } = await object.rehearse(2)
+    const rehearsal = await object.rehearse(2)
     await expect(rehearsal.run()).rejects.toThrow(`the entry "issues/1" cannot be converted: ${cause}`)
   })
 
@@ -255,7 +255,7 @@ describe('a derived transform', () => {
       defineUpgrade({ ...parts, stored: { issue: OldIssue } }),
       storing({ '!issues!1': old })
     )
-    const { rehearsal } = await object.rehearse(2)
+    const rehearsal = await object.rehearse(2)
     await expect(rehearsal.run()).rejects.toThrow('does not know the type of the entry "issues/1"')
   })
 

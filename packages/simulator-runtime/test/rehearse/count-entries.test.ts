@@ -48,7 +48,7 @@ async function count(
   const object = await createTestObject({ versions: [first, upgrade], directory })
   onTestFinished(() => object.close().then(() => rm(directory, { recursive: true })))
   await object.introduce(2)
-  const { rehearsal } = await object.rehearse(2)
+  const rehearsal = await object.rehearse(2)
   return (await rehearsal.run({ declared })).count
 }
 

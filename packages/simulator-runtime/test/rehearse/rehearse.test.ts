@@ -95,9 +95,8 @@ describe('a copy of the state', () => {
       for (let i = 0; i < 100; i++) await put(`name-${String(599 - i).padStart(4, '0')}`, -1)
       await put('later', 1)
     })()
-    const { copied, rehearsal } = await rehearsing
+    const rehearsal = await rehearsing
     await writing
-    expect(copied).toMatchObject({ entries: expect.any(Number) as number, meta: { current: 1 } })
     const rewritten: boolean[] = []
     verify = async ({ newState }) => {
       for await (const [name, { amount }] of newState.iterator<string, { amount: number }>())
@@ -108,34 +107,14 @@ describe('a copy of the state', () => {
     expect(rewritten).toHaveLength(600)
     expect(rewritten.slice(rewritten.indexOf(true)).every(each => each)).toBe(true)
   })
-
-  it('stops when the host stops, and the next host can open the state', async () => {
-    await fill(500)
-    const copying = object.rehearse(2)
-    copying.catch(() => undefined)
-    await object.restart()
-    await expect(copying).rejects.toMatchObject({ code: 'Stopped' })
-    expect(await object.call(1, 'all', [])).toHaveLength(501)
-  })
-
-  it('stops when its signal aborts', async () => {
-    await fill(500)
-    const cancel = new AbortController()
-    const copying = object.host.copyState(join(directory, 'cancelled'), {
-      signal: cancel.signal,
-      onProgress: () => cancel.abort(new Error('enough'))
-    })
-    await expect(copying).rejects.toThrow('enough')
-    expect(await object.call(1, 'all', [])).toHaveLength(501)
-  })
 })
 
 describe('a rehearsal of an upgrade', () => {
   it('does not change the real state', async () => {
     await fill(100)
-    const { rehearsal } = await object.rehearse(2)
+    const rehearsal = await object.rehearse(2)
     const first = await rehearsal.run()
-    expect(first).toMatchObject({ entries: 202, unread: [] })
+    expect(first).toMatchObject({ stateVersion: 1, after: { entries: 202 }, unread: [] })
     expect(object.current).toBe(1)
     expect(await object.call(1, 'all', [])).toHaveLength(101)
   })
@@ -146,7 +125,7 @@ describe('a rehearsal of an upgrade', () => {
       if (await states.oldState.has('name-0042')) throw new Error('name-0042 has no amount')
     }
     await fill(50)
-    const { rehearsal } = await object.rehearse(2)
+    const rehearsal = await object.rehearse(2)
     await expect(rehearsal.run()).rejects.toMatchObject({
       code: 'TransformFailed',
       message: expect.stringContaining('name-0042 has no amount') as string
@@ -162,7 +141,7 @@ describe('a rehearsal of an upgrade', () => {
       for await (const name of oldState.keys({ limit: 3 })) await newState.put(name, { amount: 0 })
     }
     await fill(9)
-    const { rehearsal } = await object.rehearse(2)
+    const rehearsal = await object.rehearse(2)
     await expect(rehearsal.run()).rejects.toMatchObject({
       code: 'TransformFailed',
       message: "The author's check rejects the state after the upgrade to version 2: 7 names are lost."
@@ -180,12 +159,12 @@ describe('a rehearsal of an upgrade', () => {
       read.push(key)
     }
     await fill(7)
-    const { rehearsal } = await object.rehearse(2)
-    expect(await rehearsal.run()).toMatchObject({ entries: 16, unread: [] })
+    const rehearsal = await object.rehearse(2)
+    expect(await rehearsal.run()).toMatchObject({ after: { entries: 16 }, unread: [] })
     expect(read).toHaveLength(16)
     await put('bad', 7)
     const again = await object.rehearse(2)
-    await expect(again.rehearsal.run()).rejects.toMatchObject({
+    await expect(again.run()).rejects.toMatchObject({
       code: 'TransformFailed',
       message:
         'The upgrade writes the entry "bad", which the past simulation object of version 1 cannot read: 7 is no count.'
@@ -214,7 +193,7 @@ describe('a rehearsal of a reverse transform', () => {
     const made = await createTestObject({ versions, directory: await mkdtemp(join(directory, 'object-')) })
     try {
       await made.call(1, 'put', ['a', 5])
-      const { rehearsal } = await made.rehearse(2)
+      const rehearsal = await made.rehearse(2)
       return (await rehearsal.run()).back
     } finally {
       await made.close()

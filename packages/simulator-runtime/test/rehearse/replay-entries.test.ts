@@ -60,20 +60,20 @@ describe('a replay of stored entries', () => {
     ['an extended contract', extension]
   ])('counts the entries that only the new class refuses, for %s', async (_, define) => {
     const object = await start(['a', 'b', 'c', 'd'], define(refusing(/[abc]/)), refusing(/a/))
-    const { rehearsal } = await object.rehearse(2)
+    const rehearsal = await object.rehearse(2)
     const replayed = { readCount: 4, refused: { count: 2, keys: ['"b"', '"c"'], error: 'b is unreadable' } }
-    expect(await rehearsal.replay(Infinity)).toEqual(replayed)
+    expect(await rehearsal.replay(unlimited)).toEqual({ ...replayed, stateVersion: 1 })
     expect(await rehearsal.run()).toMatchObject({ replayed })
   })
 
   it('assumes that a running class without readEntry reads every entry', async () => {
-    const { rehearsal } = await (await start(['a'], patch(refusing(/a/)))).rehearse(2)
-    expect((await rehearsal.replay(Infinity)).refused?.count).toBe(1)
+    const rehearsal = await (await start(['a'], patch(refusing(/a/)))).rehearse(2)
+    expect((await rehearsal.replay(unlimited)).refused?.count).toBe(1)
   })
 
   it('leaves out the entries for which it has no time', async () => {
-    const { rehearsal } = await (await start(['a'], patch(refusing(/a/)))).rehearse(2)
-    expect(await rehearsal.replay(-1)).toEqual({ readCount: 0 })
+    const rehearsal = await (await start(['a'], patch(refusing(/a/)))).rehearse(2)
+    expect(await rehearsal.replay({ ...unlimited, durationMsMax: -1 })).toEqual({ readCount: 0, stateVersion: 1 })
   })
 })
 
@@ -86,22 +86,20 @@ describe('a sample of the state', () => {
       keys,
       patch(({ key }) => void read.push(key))
     )
-    const { copied, rehearsal } = await object.rehearse(2, unlimited)
-    await rehearsal.replay(Infinity)
-    expect(copied.entries).toBe(keys.length)
-    expect(read).toEqual(keys.toSorted())
+    expect(await (await object.rehearse(2)).replay(unlimited)).toMatchObject({ readCount: keys.length })
+    expect(read.toSorted()).toEqual(keys.toSorted())
   })
 
   it('has a single entry that lies between large collections', async () => {
     const keys = [...numbered('session:', 3000), 'settings', ...numbered('share:', 3000)]
     const object = await start(keys, patch(refusing(/settings/)))
-    const { rehearsal } = await object.rehearse(2, { ...unlimited, entriesMax: 200 })
-    expect((await rehearsal.replay(Infinity)).refused?.keys).toEqual(['"settings"'])
+    const rehearsal = await object.rehearse(2)
+    expect((await rehearsal.replay({ ...unlimited, entriesMax: 200 })).refused?.keys).toEqual(['"settings"'])
   })
 
   it.each([{ entriesMax: 20 }, { bytesMax: 100 }, { durationMsMax: 0 }])('ends at the limit %o', async limit => {
     const object = await start(numbered('', 300), patch(refusing(/a/)))
-    const { copied } = await object.rehearse(2, { ...unlimited, ...limit })
-    expect(copied.entries).toBeLessThanOrEqual(32)
+    const { readCount } = await (await object.rehearse(2)).replay({ ...unlimited, ...limit })
+    expect(readCount).toBeLessThanOrEqual(32)
   })
 })

@@ -36,7 +36,7 @@ it('a durable commit also syncs a log that LevelDB has left behind unsynced', as
 it('with durability disk, a write during or after the deletion of an old state syncs the older log', async () => {
   const { directory, store, layer, sync } = await openStore({ sync: true })
   await writeFile(join(directory, '000001.log'), '')
-  await store.runBackgroundWrite(() => store.db.clear().then(() => store.tryCommit(layer)))
+  await store.runBackgroundWrite(() => store.db.clear({}).then(() => store.tryCommit(layer)))
   expect(sync).toHaveBeenCalledTimes(2)
   await store.tryCommit(layer)
   expect(sync).toHaveBeenCalledTimes(4)

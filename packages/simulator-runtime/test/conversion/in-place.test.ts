@@ -1,0 +1,274 @@
+import { randomUUID } from 'node:crypto'
+import { readdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { useAndClose } from '@instar/core'
+import { describe, expect, it } from 'vitest'
+import * as z from 'zod'
+import { restoreRetainedState } from '../../src/host.js'
+import { change, collection, defineUpgrade, type Change } from '../../src/index.js'
+import { openStateDatabase } from '../../src/state/database.js'
+import { readStateMeta } from '../../src/state/meta.js'
+import type { TestObjectInit } from '../../src/testing/index.js'
+import { defineStore, startStore } from '../fixtures/collections.js'
+
+const text = z.string()
+const [Old, New] = [z.object({ title: text }), z.object({ name: text })]
+const users = collection(text, z.int())
+const v1 = defineStore({ users, notes: collection(text, Old) })
+const v2 = defineStore({ users, notes: collection(text, New) })
+const down = ({ name }: { name: string }) => ({ title: name })
+const upgradeWith = (given: Change, options: object = {}) =>
+  defineUpgrade({ from: v1, to: v2, changes: [given], ...options })
+const renamed = change(Old, New, { renamed: { title: 'name' } })
+const rename = upgradeWith(renamed)
+
+/** Starts version 1 with the notes `a` and `b`. `listStored` returns the stored values of the notes, as Level has them. */
+async function start(later: Array<TestObjectInit['versions'][number]>, overrides: TestObjectInit['overrides'] = {}) {
+  let level: Awaited<ReturnType<typeof openStateDatabase>>
+  const openState = async (directory: string) => (level = await openStateDatabase(directory))
+  const store = await startStore([v1, ...later], { openState, ...overrides })
+  await store.write(v1, ({ notes }) => Promise.all(['a', 'b'].map(title => notes.put(title, { title }))))
+  const listStored = async () =>
+    (await level.iterator().all()).flatMap(([key, value]) => (key.includes('!notes!') ? value.toString() : []))
+  const listNotes = () => store.read(v2, ({ notes }) => notes.values().all())
+  const readFormat = async () => /"format":(\d)/.exec(String(await level.get(Buffer.from('meta'))))?.[1]
+  return { ...store, listStored, listNotes, readFormat, directory: () => level.location }
+}
+
+describe('a conversion in place', () => {
+  it('keeps the old form until the previous state expires, also for new writes', async () => {
+    const { object, write, listStored, listNotes, readFormat, directory } = await start([rename])
+    await object.upgrade()
+    await write(v2, ({ notes }) => notes.put('c', { name: 'c' }))
+    await object.commit()
+    await object.host.swept()
+    expect(await listStored()).toEqual(['{"title":"a"}', '{"title":"b"}', '{"title":"c"}'])
+    expect(await object.host.describeConversions()).toEqual([
+      { version: 2, collections: ['notes'], phase: 'retained', share: 0 }
+    ])
+    expect(await readFormat()).toBe('2')
+
+    await object.sweep()
+    expect(await listStored()).toEqual(['{"name":"a"}', '{"name":"b"}', '{"name":"c"}'])
+    expect(await listNotes()).toEqual([{ name: 'a' }, { name: 'b' }, { name: 'c' }])
+    expect([await object.host.describeConversions(), await readFormat()]).toEqual([[], '1'])
+    await expect.poll(() => readdir(join(directory(), 'checkpoints'))).toEqual([])
+  })
+
+  it('does not sweep in its trial, and reads no entry at the switch, in a rollback or in a revert', async () => {
+    const { object, listStored } = await start([rename])
+    const expectNoPause = () => expect(object.progress.filter(each => each.stage === 'transforming')).toEqual([])
+    await object.upgrade()
+    await object.sweep()
+    expect(await object.host.describeConversions()).toMatchObject([{ phase: 'trial', share: 0 }])
+    await object.rollBack(1, 'transform')
+    await object.upgrade()
+    await object.commit()
+    await object.sweep()
+    await object.rollBack(1, 'transform')
+    expect(await listStored()).toEqual(['{"title":"a"}', '{"title":"b"}'])
+    expectNoPause()
+  })
+
+  it('sweeps the earlier of two conversions, although its previous state is retained', async () => {
+    const Third = z.object({ label: text })
+    const to = defineStore({ users, notes: collection(text, Third) })
+    const changes = [change(New, Third, { renamed: { name: 'label' } })]
+    const { object, listStored, listNotes } = await start([rename, defineUpgrade({ from: v2, to, changes })])
+    for (const version of [2, 3]) {
+      await object.upgrade(version)
+      await object.commit()
+    }
+    await object.host.swept()
+    expect(await listStored()).toEqual(['{"name":"a"}', '{"name":"b"}'])
+    expect(await listNotes()).toEqual([{ label: 'a' }, { label: 'b' }])
+  })
+
+  it('reruns a live query for a write, and not for the sweep', async () => {
+    const stale: number[] = []
+    const { object, write, watch } = await start([rename], { onStale: ids => stale.push(...ids) })
+    await object.upgrade()
+    await object.commit()
+    await watch(1)(v2, ({ notes }) => notes.get('a'))
+    await watch(2)(v2, ({ notes }) => notes.values().all())
+    await object.sweep()
+    expect(stale).toEqual([])
+    await write(v2, ({ notes }) => notes.put('a', { name: 'x' }))
+    expect(stale.toSorted()).toEqual([1, 2])
+  })
+
+  it('shows a query the entries of its own moment, while a whole sweep passes', async () => {
+    const { object, read } = await start([rename])
+    await object.upgrade()
+    await object.commit()
+    const found = await read(v2, async ({ notes }) => {
+      await object.sweep()
+      return [await notes.get('a'), ...(await notes.values().all())]
+    })
+    expect(found).toEqual([{ name: 'a' }, { name: 'a' }, { name: 'b' }])
+  })
+
+  it('sets aside the later of two entries that an old unique index cannot both hold', async () => {
+    const from = defineStore({ notes: collection(text, Old, { indexes: { by: { fields: ['title'], unique: true } } }) })
+    const to = defineStore({ notes: collection(text, New) })
+    const { object, write, read, readAside } = await startStore([from, defineUpgrade({ from, to, changes: [renamed] })])
+    await write(from, ({ notes }) => Promise.all(['m', 'n'].map(title => notes.put(title, { title }))))
+    await object.upgrade()
+    await write(to, async ({ notes }) => {
+      await notes.put('m', { name: 'n' })
+      await notes.put('n', { name: 'm' })
+    })
+    await write(to, ({ notes }) => notes.put('a', { name: 'm' }))
+    await object.rollBack(1, 'transform')
+    expect(await read(from, ({ notes }) => notes.index('by').keys().all())).toEqual(['n', 'm'])
+    expect(await readAside()).toEqual({ '!notes!a': { name: 'm' } })
+  })
+})
+
+describe('the check before the switch', () => {
+  const up = ({ title }: { title: string }) => {
+    if (title === 'bad') throw new Error('no good')
+    return { name: title }
+  }
+
+  it.each([
+    ['during the rehearsal', false],
+    ['just before the switch', true]
+  ])('cancels the upgrade for a write %s, and keeps that write', async (_, isLate) => {
+    const { object, write, read } = await start([upgradeWith(change(Old, New, { up, down }))])
+    const writeBadNote = () => write(v1, ({ notes }) => notes.put('c', { title: 'bad' }))
+    const rehearsal = await object.rehearse(2)
+    if (!isLate) await writeBadNote()
+    await rehearsal.run()
+    await object.prepare(2, undefined, true)
+    if (isLate) await writeBadNote()
+    await expect(object.upgrade()).rejects.toThrow('the entry "notes/c" cannot be converted: no good')
+    expect(object.progress.filter(each => each.stage === 'transforming')).toEqual([])
+    expect(await read(v1, ({ notes }) => notes.get('c'))).toEqual({ title: 'bad' })
+  })
+
+  it('reads only the entries that have changed since the rehearsal', async () => {
+    const seen: string[] = []
+    const noting = ({ title }: { title: string }) => ({ name: (seen.push(title), title) })
+    const { object, write } = await start([upgradeWith(change(Old, New, { up: noting, down }))])
+    await (await object.rehearse(2)).run()
+    await write(v1, ({ notes }) => notes.put('c', { title: 'c' }))
+    seen.length = 0
+    await object.prepare(2, undefined, true)
+    await object.upgrade()
+    expect(new Set(seen)).toEqual(new Set(['c']))
+  })
+
+  let counter = 0
+  const hide = (create: () => unknown) => create
+  it.each([
+    ['reads the clock', hide(() => Date.now())],
+    ['uses random numbers', hide(() => Math.random())],
+    ['gives another result each time', hide(() => randomUUID())],
+    ['gives another result each time', hide(() => counter++)]
+  ])('refuses a converter that %s in a function that it calls', async (what, create) => {
+    const Stamped = Old.extend({ stamp: text })
+    const to = defineStore({ users, notes: collection(text, Stamped) })
+    const changes = [change(Old, Stamped, { up: () => ({ stamp: String(create()) }), down: () => ({}) })]
+    const { object } = await start([defineUpgrade({ from: v1, to, changes })])
+    await expect((await object.rehearse(2)).run()).rejects.toThrow(`a converter ${what}: use only its first parameter`)
+    expect(new Date()).toBeInstanceOf(Date)
+  })
+
+  it('refuses data outside collections that the upgrade does not know', async () => {
+    const { object, write } = await start([rename])
+    await write(v1, (_, state) => state.sublevel('cache').put('k', 1))
+    await expect(object.upgrade()).rejects.toThrow("add stored: { 'cache': <old type> }")
+  })
+})
+
+describe('beside a conversion in place', () => {
+  it('data outside collections is rebuilt, and converted back', async () => {
+    const { object, write, read, listStored } = await start([upgradeWith(renamed, { stored: { drafts: Old } })])
+    const listDrafts = () => read(v1, (_, state) => state.sublevel('drafts').iterator().all())
+    await write(v1, (_, state) => Promise.all(['d', 'e'].map(title => state.sublevel('drafts').put(title, { title }))))
+    await object.upgrade()
+    await write(v2, (_, state) => state.sublevel('drafts').del('d'))
+    expect([await listDrafts(), await listStored()]).toEqual([
+      [['e', { name: 'e' }]],
+      ['{"title":"a"}', '{"title":"b"}']
+    ])
+    await object.rollBack(1, 'transform')
+    expect(await listDrafts()).toEqual([['e', { title: 'e' }]])
+  })
+
+  describe('a hand-written function', () => {
+    const from = defineStore({ users, tags: users, guests: users })
+    const to = defineStore({ users, tags: users })
+    type Writable = Record<string, { put(key: string, value: number): Promise<void> }>
+    const merge = async (up: (key: string, value: number, states: { newCollections: Writable }) => unknown) => {
+      const upgrade = defineUpgrade({ from, to, changes: [], collections: { guests: { up } } })
+      const { object, write, read } = await startStore([from, upgrade])
+      await write(from, each => Promise.all([each.users.put('u', 1), each.guests.put('g', 2)]))
+      await object.upgrade()
+      return read(to, each => each.users.keys().all())
+    }
+
+    it('can add entries to a collection that it names', async () => {
+      expect(await merge((key, value, states) => states.newCollections['users']?.put(key, value))).toEqual(['g', 'u'])
+    })
+
+    it('fails the upgrade if it writes to a collection that stays in place', async () => {
+      const name = 'users'
+      await expect(merge((key, value, states) => states.newCollections[name]?.put(key, value))).rejects.toThrow(
+        'writes to users without naming it'
+      )
+    })
+  })
+})
+
+describe('after an unfinished conversion', () => {
+  it('a patch validates and indexes the new form, and its fields survive', async () => {
+    const patch = defineStore({
+      users,
+      notes: collection(text, New.extend({ stars: z.int().optional() }), { indexes: { byName: ['name'] } })
+    })
+    const { object, write, read } = await start([rename, patch])
+    await object.upgrade()
+    await object.commit()
+    expect((await (await object.rehearse(3)).run()).replayed).toEqual({ readCount: 2 })
+    await object.upgrade()
+    await write(patch, ({ notes }) => notes.put('a', { name: 'z', stars: 5 }))
+    await object.crash()
+    expect(await read(patch, ({ notes }) => notes.index('byName').values().all())).toEqual([
+      { name: 'b' },
+      { name: 'z', stars: 5 }
+    ])
+  })
+
+  it('a hand-written transform reads the new form', async () => {
+    const to = defineStore()
+    const copy = defineUpgrade({
+      from: v2,
+      to,
+      transform: async ({ oldState, newState }) => newState.put('all', await oldState.sublevel('notes').values().all())
+    })
+    const { object, read } = await start([rename, copy])
+    await object.upgrade()
+    await object.commit()
+    await object.upgrade()
+    expect(await read(to, (_, state) => state.get('all'))).toEqual([{ name: 'a' }, { name: 'b' }])
+  })
+
+  it('the operator can restore the state of the switch, and undo that', async () => {
+    const { object, write, directory } = await start([rename])
+    await object.upgrade()
+    await write(v2, ({ notes }) => notes.put('a', { name: 'later' }))
+    await object.commit()
+    await object.close()
+    const restoreNewest = async () => {
+      const generation = (await readStateMeta(directory()))?.kept?.at(-1)?.generation ?? 0
+      const meta = await restoreRetainedState({ directory: directory(), generation, className: 'Store', nowMs: 0 })
+      const key = Buffer.from(`d!${meta.spaces.object}!!notes!a`)
+      const stored = await useAndClose(await openStateDatabase(directory()), db => db.get(key))
+      return [meta.current, String(stored), meta.conversions?.some(each => each.state === meta.spaces.object)]
+    }
+    expect(await restoreNewest()).toEqual([1, '{"title":"a"}', false])
+    expect(await restoreNewest()).toEqual([2, '{"title":"later"}', true])
+  })
+})

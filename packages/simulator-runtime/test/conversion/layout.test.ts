@@ -1,0 +1,99 @@
+import { randomUUID } from 'node:crypto'
+import { describe, expect, it } from 'vitest'
+import * as z from 'zod'
+import { compileInPlaceCode } from '../../src/conversion/layout.js'
+import { change, collection, defineUpgrade, type Change, type CollectionDefinitions } from '../../src/index.js'
+import { defineStore } from '../fixtures/collections.js'
+
+const text = z.string()
+const [Old, New] = [z.object({ title: text, rank: z.int() }), z.object({ name: text, rank: z.int() })]
+const rename = change(Old, New, { renamed: { title: 'name' } })
+const down = ({ name }: { name: string }) => ({ title: name })
+const users = collection(text, z.int())
+
+function compile(old: CollectionDefinitions, next: CollectionDefinitions, changes: Change[], options: object = {}) {
+  const [from, to] = [defineStore({ users, ...old }), defineStore({ users, ...next })]
+  return compileInPlaceCode(defineUpgrade({ from, to, changes, ...options }))
+}
+
+const compileNotes = (given: Change, options: object = {}) =>
+  compile({ notes: collection(text, Old) }, { notes: collection(text, New) }, [given], options)
+
+describe('a derived upgrade', () => {
+  it('keeps an unchanged collection, and converts a changed one in place', () => {
+    expect(compileNotes(rename)).toMatchObject({
+      layout: { kept: ['users'], converted: ['notes'], rebuilt: [], rebuildsUntyped: false },
+      reversed: []
+    })
+  })
+
+  it.each<[string, NonNullable<Change['up']>]>([
+    ['takes `convert`', (_, convert) => ({ name: typeof convert })],
+    ['reads the clock', () => ({ name: `${Date.now()}` })],
+    ['creates the present date', () => ({ name: new Date().toISOString() })],
+    ['uses random numbers', () => ({ name: randomUUID() })]
+  ])('rebuilds only the collection whose converter %s', (_, up) => {
+    const code = compileNotes(change(Old, New, { up: up as never, down }))
+    expect(code).toMatchObject({ layout: { kept: ['users'], converted: [], rebuilt: ['notes'] }, reversed: ['notes'] })
+  })
+
+  it('converts in place if a converter only parses a date', () => {
+    const up = ({ title }: { title: string }) => ({ name: new Date(title).toISOString() })
+    expect(compileNotes(change(Old, New, { up, down }))?.layout.converted).toEqual(['notes'])
+  })
+
+  it('rebuilds a collection with other keys, another name, or a new computed default', () => {
+    const [Id, Stamped] = [z.int(), Old.extend({ at: z.number().default(() => Date.now()) })]
+    const code = compile(
+      { a: collection(Id, Old), b: collection(text, Old), c: collection(text, Old) },
+      { a: collection(text, Old), d: collection(text, Old), c: collection(text, Stamped) },
+      [change(Id, text, { up: String, down: Number })],
+      { collections: { b: { renamed: 'd' } } }
+    )
+    expect(code).toMatchObject({
+      layout: { kept: ['users'], rebuilt: ['a', 'b', 'c', 'd'] },
+      reversed: ['a', 'c', 'd']
+    })
+  })
+
+  it('needs no reverse transform for an added or a dropped collection', () => {
+    const code = compile({ gone: users }, { added: users }, [], { drops: ['gone'] })
+    expect(code).toMatchObject({ layout: { rebuilt: ['gone', 'added'], rebuildsUntyped: false }, reversed: [] })
+  })
+
+  it.each([
+    [{ unchanged: ['cache'] }, false],
+    [{ stored: { drafts: z.int() } }, false],
+    [{ stored: { drafts: Old } }, true],
+    [{ drops: ['cache'] }, true]
+  ])('with %o rebuilds the data outside collections: %s', (options, rebuildsUntyped) => {
+    expect(compileNotes(rename, options)?.layout.rebuildsUntyped).toBe(rebuildsUntyped)
+  })
+
+  it('builds a whole new state if no collection stays', () => {
+    const [from, to] = [defineStore({ a: users }), defineStore({ b: users })]
+    expect(
+      compileInPlaceCode(defineUpgrade({ from, to, changes: [], collections: { a: { renamed: 'b' } } }))
+    ).toBeUndefined()
+  })
+})
+
+describe('an index', () => {
+  const countShared = (given: Change, old: string, next: string) =>
+    compile(
+      { notes: collection(text, given.from, { indexes: { by: [old] } as never }) },
+      { notes: collection(text, given.to, { indexes: { by: [next] } as never }) },
+      [given]
+    )?.sharedIndexIds.size
+
+  it('keeps its rows if its field stays, or is only renamed', () => {
+    expect([countShared(rename, 'rank', 'rank'), countShared(rename, 'title', 'name')]).toEqual([1, 1])
+  })
+
+  it('is built again if a function or a normalisation may change its field', () => {
+    const computed = change(Old, New, { up: ({ title }) => ({ name: title }), down })
+    const [Trimmed, Lower] = [Old.extend({ title: text.trim() }), New.extend({ name: text.toLowerCase() })]
+    const normalised = change(Trimmed, Lower, { renamed: { title: 'name' } })
+    expect([countShared(computed, 'rank', 'rank'), countShared(normalised, 'title', 'name')]).toEqual([0, 0])
+  })
+})
