@@ -51,7 +51,8 @@ export class ClassDriver extends HostManager implements Driver {
     const { stateDirectory, watch, log, dev, sample, peer, members } = this.#init
     const { plan, replays, isSample, skipsEntries } = rehearsal
     const served = this.lastServed()
-    const serving = served && { ...served.plan, steps: [], reverse: [] }
+    const conversions = omitUndefined({ conversions: plan.conversions })
+    const serving = served && { ...served.plan, steps: [], reverse: [], ...conversions }
     const init: StateRehearsalInit = {
       ...this.#buildRehearsalInit(rehearsal.signal),
       ...rehearsal,
@@ -60,13 +61,12 @@ export class ClassDriver extends HostManager implements Driver {
       // Under `instar dev`, skip the check for lost data. The peer then holds only test data, so a loss must not block the author.
       ...(dev === undefined && omitUndefined({ counts })),
       running: planLeavesStateUnchanged(plan) ? serving : undefined,
-      log: log.child({ rehearsal: plan.object.version }),
-      copyState: (to, options) => this.copyState(to, options)
+      log: log.child({ rehearsal: plan.object.version })
     }
     const result =
       skipsEntries && serving
         ? toEmptyResult(serving)
-        : await (isSample ? replaySampledEntries : rehearseOnStateCopy)(init)
+        : await (isSample ? replaySampledEntries(init) : this.noteWritesDuring(plan, () => rehearseOnStateCopy(init)))
     if (!result.ok || !replays || serving === undefined) return result
     // Skip the queries of later versions, because a fault in a later version's simulation object must not stop this version.
     const queries = sample?.reads().filter(each => each.revision <= plan.object.revision) ?? []

@@ -26,7 +26,7 @@ export interface RuntimeHooks {
 }
 
 /** Limits progress reports to four a second for each kind of progress. */
-export function createProgressThrottle(): (what: string) => boolean {
+function createProgressThrottle(): (what: string) => boolean {
   return createThrottle({ spanMs: 250, now: () => performance.now() })
 }
 
@@ -66,6 +66,7 @@ export function createHostRuntime(request: HostLoadRequest, hooks: RuntimeHooks,
         ? {}
         : { simulationMsMax: debugCallTimeoutMs, futureCommandMsMax: debugCallTimeoutMs },
     members,
+    isCopy: request.replayAtMs !== undefined,
     outgoing,
     now: () => request.replayAtMs ?? Date.now(),
     log: {

@@ -13,31 +13,22 @@ import {
 import { Channel, enableBufferGc, SocketTransport, type CallHandler } from '@instar/rpc/channel'
 import { disableNetworkAccess, installSourceMappedStackTraces } from '@instar/simulator-runtime/confinement'
 import {
-  type CopiedState,
   exceptionChannel,
   type FacadeDescription,
   type HostRuntime,
   isUnawaitedCallError,
   type OutgoingCall,
   type SimulationObjectFailure,
-  type StateCopyProgress,
   TransformRehearsal
 } from '@instar/simulator-runtime/host'
 import { serveEnvelopedCall } from '../protocol/envelope.js'
 import { createRedactor, killHostAndHelpers, type Redactor } from '@instar/sandbox'
-import {
-  buildRuntimeOptions,
-  createHostRuntime,
-  createProgressThrottle,
-  warmUpStorage,
-  type RuntimeHooks
-} from './child-runtime.js'
+import { buildRuntimeOptions, createHostRuntime, warmUpStorage, type RuntimeHooks } from './child-runtime.js'
 import {
   callSocketFd,
   hostChannelLimits,
   type HostLoadRequest,
   type HostMetrics,
-  type HostRequests,
   type SwitchStageReport
 } from '../protocol/host-protocol.js'
 import { createHostRequestHandler, type MessageFromHost } from '../protocol/host-requests.js'
@@ -186,7 +177,8 @@ const onCall: CallHandler = (header, body, { cancellation: signal }) => {
     : crashAfterCommands(loaded.dieAfterCommand, answered)
 }
 
-function collectMetrics(): HostMetrics {
+async function collectMetrics(): Promise<HostMetrics> {
+  const conversions = (await runtime?.describeConversions()) ?? []
   const [outbox, timers] = [runtime?.stats().outbox, runtime?.timers()]
   return {
     memory: { used: measureOwnMemoryBytes(), heapUsed: process.memoryUsage().heapUsed },
@@ -194,7 +186,8 @@ function collectMetrics(): HostMetrics {
       outbox: outbox && { ...outbox, ...omitUndefined({ stalled: outbox.stalled?.map(redactReason) }) },
       deadLetters: runtime?.deadLetters()?.stats,
       timers: timers?.count,
-      failingTimers: timers?.failing
+      failingTimers: timers?.failing,
+      conversions: conversions.length === 0 ? undefined : conversions
     })
   }
 }
@@ -269,19 +262,6 @@ async function keepStates(stay: readonly number[] | 'all'): Promise<readonly Old
   }
 }
 
-async function copyState(
-  { to, sample }: HostRequests['copyState']['argument'],
-  signal: AbortSignal,
-  report: (progress: StateCopyProgress) => void
-): Promise<CopiedState> {
-  if (runtime === undefined) throw new InstarError('Stopped', 'The host has no open state that it could copy.')
-  const isDue = createProgressThrottle()
-  const onProgress = (progress: StateCopyProgress): void => {
-    if (isDue('copy')) report(progress)
-  }
-  return runtime.copyState(to, { signal, sample, onProgress })
-}
-
 /** Returns the given part of the runtime, such as its timers. Throws `Stopped` if the part is missing, because the host accepts no calls. */
 function requireServing<T>(part: T | undefined): T {
   if (part === undefined) throw new InstarError('Stopped', 'The host is being replaced: try again.')
@@ -337,26 +317,30 @@ process.on(
         const taken = await runtime?.takeOver(plan)
         return taken && { ...taken, facades: runtime?.describe() ?? [] }
       },
-      prepare: ({ plan, indexes }, { signal }) => {
+      prepare: ({ modules, ...next }, { signal }) => {
         watchdog.wake()
+        Object.assign(loaded?.modules ?? {}, modules)
         const begun = new AbortController()
         preparing = begun
         signal.addEventListener('abort', () => begun.abort(signal.reason), { once: true })
-        return runtime?.prepare(plan, indexes, begun.signal)
+        return runtime?.prepare(next, begun.signal)
       },
+      noteWrites: isOn => runtime?.noteWrites(isOn) ?? false,
       unreadConfig: values => runtime?.unreadConfig(values) ?? [],
       checkConfig: values => runtime?.checkConfig(values),
-      giveUp: () => preparing.abort(new InstarError('Stopped', 'The switch was cancelled.')),
+      giveUp: () => {
+        preparing.abort(new InstarError('Stopped', 'The switch was cancelled.'))
+        runtime?.resumeAfterFailedSwitch()
+      },
       settle: () => runtime?.settle(),
-      copyState: (asked, { signal, report }) => copyState(asked, signal, report),
       rehearse: (counts, { report }) => {
         invariant(rehearsal !== undefined, 'only the process of a rehearsal rehearses')
         onStage = report
         return rehearsal.run(counts)
       },
-      replayEntries: durationMsMax => {
+      replayEntries: sample => {
         invariant(rehearsal !== undefined, 'only the process of a rehearsal replays entries')
-        return rehearsal.replay(durationMsMax)
+        return rehearsal.replay(sample)
       },
       listPreservedResults: version => runtime?.listPreservedResults(version) ?? [],
       drain: async deadlineMs => ({ cut: (await runtime?.drain(deadlineMs))?.cut ?? 0 }),

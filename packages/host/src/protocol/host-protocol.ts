@@ -2,28 +2,28 @@ import type { DataCountRequest, ErrorDetail, HostPlan, OldStateBackup, StateMeta
 import type { ChannelLimits } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type {
-  CopiedState,
+  ConversionStatus,
   DeadLetter,
   DeadLetterRetryRequest,
   DeadLetterRetryResult,
   DeadLetterSelection,
   DeadLetterStats,
   DueTimers,
-  EntryReplayResult,
   FacadeDescription,
   HostRuntimeInit,
   InPlaceSwitchResult,
+  NextHost,
   OutboxStats,
   PreservedResult,
   QueuedCall,
   QueuedCallListOptions,
   QueuedCallSelection,
   SimulationObjectFailure,
-  StateCopyProgress,
   StateSampleLimits,
   TimerControl,
   TimerInfo,
   TimerSelection,
+  TransformRehearsal,
   TransformRehearsalResult,
   TwinBuildProgress
 } from '@instar/simulator-runtime/host'
@@ -49,8 +49,13 @@ export interface HostRequests {
   open: Request<void, StateMeta, SwitchStageReport>
   /** Changes the served versions without restarting the process. The response is undefined if the change needs a new process. */
   takeOver: Request<HostPlan, (InPlaceSwitchResult & { readonly facades: readonly FacadeDescription[] }) | undefined>
-  /** Builds the new state for the next host process, while the current host keeps serving calls. */
-  prepare: Request<{ readonly plan: HostPlan; readonly indexes: NonNullable<FacadeDescription['indexes']> }, void>
+  /**
+   * Builds the new state for the next host process, while the current host keeps serving calls. `modules` has the path of the upgrade's
+   * module, if this host may import it.
+   */
+  prepare: Request<NextHost & Pick<HostLoadRequest, 'modules'>, void>
+  /** See `HostRuntime.noteWrites`. */
+  noteWrites: Request<boolean, boolean>
   /** Returns a message listing the configuration values that are missing or invalid for the loaded code. */
   checkConfig: Request<ConfigValues, string | undefined>
   /** Lists the configuration values that the loaded code does not read. */
@@ -58,14 +63,10 @@ export interface HostRequests {
   giveUp: Request<void, void>
   /** Moves entries from the log of the database into its tables, so that the next process can open the state faster. */
   settle: Request<void, void>
-  copyState: Request<{ readonly to: string; readonly sample?: StateSampleLimits }, CopiedState, StateCopyProgress>
   /** Runs all transforms on a copy of the state. */
   rehearse: Request<DataCountRequest | undefined, TransformRehearsalResult, SwitchStageReport>
-  /**
-   * Passes the entries of a copy of the state to the new version's `readEntry`, the author's check of a stored entry. The argument is the
-   * time limit in milliseconds.
-   */
-  replayEntries: Request<number, EntryReplayResult>
+  /** Passes a sample of the entries of a copy of the state to the new version's `readEntry`, the author's check of a stored entry. */
+  replayEntries: Request<StateSampleLimits, Awaited<ReturnType<TransformRehearsal['replay']>>>
   /** Lists the methods whose results the upgrade step to the given version must preserve. */
   listPreservedResults: Request<number, readonly PreservedResult[]>
   /** Refuses new calls and waits for running calls. Interrupts calls that are still running after the given number of milliseconds. */
@@ -165,6 +166,8 @@ export interface HostMetrics {
   /** The number of the object's timers. Absent if the state is not open. */
   readonly timers?: number
   readonly failingTimers?: readonly TimerInfo[]
+  /** The unfinished conversions of the state. Absent if there are none. */
+  readonly conversions?: readonly ConversionStatus[]
 }
 
 /** The memory of a host process, in bytes. */

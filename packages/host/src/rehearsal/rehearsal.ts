@@ -10,21 +10,18 @@ import {
   stripFullStop
 } from '@instar/core'
 import { measureFolderBytes, type ScratchFolderManager } from '@instar/disk'
+import { shareDatabase } from '@instar/disk/level'
 import {
   type IsolatedHost,
   isUpgradeAtFault,
   RehearsalNotRunError,
   rehearseInScratchFolder,
   type StateRehearsalRequest,
-  type StateRehearsalResult
+  type StateRehearsalResult,
+  type SwitchOptions
 } from '@instar/driver'
 import type { SharedNamespaces } from '@instar/sandbox'
-import type {
-  CopiedState,
-  EntryReplayResult,
-  StateCopyOptions,
-  StateSampleLimits
-} from '@instar/simulator-runtime/host'
+import { toStateDatabaseError, type EntryReplayResult, type StateSampleLimits } from '@instar/simulator-runtime/host'
 import { buildNodePermissionArguments } from '../supervisor/confinement.js'
 import type { HostProcessInit } from '../supervisor/host-child.js'
 import { toModuleKey } from '../protocol/host-protocol.js'
@@ -54,7 +51,7 @@ export async function rehearseOnEmptyState<T>(
   const folder = await scratch.make('rehearsal-')
   try {
     for (const plan of plans) {
-      const host = await startRehearsalHost({ ...init, plan }, folder, {}, network)
+      const host = await startRehearsalHost({ ...init, plan }, { folder }, {}, network)
       try {
         await host.load(init.signal)
         await host.open({ signal: init.signal })
@@ -82,26 +79,27 @@ export function toCallableHost({ plan, facades, channel }: HostProcess): Isolate
 
 type RehearsalKind = Omit<NonNullable<HostProcessInit['scratch']>, 'execArgv'>
 
-/** Starts a process with its state in `folder`. The process can read only the code of its plans, and write only to that folder. */
+/**
+ * Starts a process with its state in `folder`. The process can write only to that folder. It can read only the code of its plans, and the
+ * folder `tables`, to which a copy of the state refers.
+ */
 async function startRehearsalHost(
   init: Omit<HostProcessInit, 'stateDirectory' | 'scratch' | 'reach'>,
-  folder: string,
+  { folder, tables }: { readonly folder: string; readonly tables?: string },
   kind: RehearsalKind = {},
   namespaces?: SharedNamespaces
 ): Promise<HostProcess> {
   const modules = new Map<string, string>()
   const plans = [init.plan, kind.back, kind.running].filter(each => each !== undefined)
   for (const ref of plans.flatMap(listPlanModules)) modules.set(toModuleKey(ref), await init.modulePath(ref))
-  const readable = [...modules.values()].map(path => dirname(path))
+  const readable = [...Array.from(modules.values(), path => dirname(path)), ...(tables === undefined ? [] : [tables])]
   return new HostProcess({
     ...init,
     modulePath: ref => modules.get(toModuleKey(ref)) ?? init.modulePath(ref),
     stateDirectory: join(folder, 'state'),
-    // Guard against a symlink attack: the code of the serving class could replace the folder with a symbolic link. A mount in the form `{
-    // from, to }` does not follow links.
     reach: {
       read: readable,
-      write: [{ from: folder, to: folder }],
+      write: [folder],
       isRehearsal: true,
       namespaces
     },
@@ -109,48 +107,45 @@ async function startRehearsalHost(
   })
 }
 
-/** A request to rehearse on a copy of the state, together with the function that makes the copy. */
+/** A request to rehearse on a copy of the state. */
 export interface StateRehearsalInit extends HostRehearsalInit, StateRehearsalRequest {
-  /** The directory of the real state. The rehearsal only measures its size. */
+  /** The directory of the real state. The rehearsal's process cannot access it. */
   readonly stateDirectory: string
   /** The plan (the versions and their code) of the host that serves real calls. Set only if the upgrade does not convert the state. */
   readonly running: HostPlan | undefined
-  readonly copyState: (to: string, options: StateCopyOptions) => Promise<CopiedState>
 }
 
 /**
  * Rehearses an upgrade once, on a copy of the real state. The result must pass the author's check, and contain only decodable entries.
  * Crashes are not simulated here: `instar upgrade check` tests that a transform survives them (R13).
  *
- * The serving host makes the copy while it keeps serving calls. The transform runs in a separate low-priority process that can access only
- * the copy. The copy is deleted afterwards. This function never throws.
+ * The copy shares the table files of the real state, so it needs little time and disk space. The transform runs in a separate low-priority
+ * process that can access only the copy. The copy is deleted afterwards. This function never throws.
  */
 export function rehearseOnStateCopy(init: StateRehearsalInit): Promise<StateRehearsalResult> {
-  const { scratch, stateDirectory, log, now, onProgress } = init
-  const place = { scratch: () => scratch, measure: () => measureFolderBytes(stateDirectory), log }
-  return rehearseInScratchFolder(place, init, async (folder, signal) => {
-    const begun = now()
-    const copied = await copyStateToFolder(folder, { ...init, signal })
-    const copyMs = now() - begun
-    const before = await measureFolderBytes(folder)
-    const report = (done?: number): void =>
-      onProgress({ stage: 'rehearsing', ...omitUndefined({ done }), total: copied.entries })
-    report()
-    const result = await withHostOnStateCopy({ ...init, signal }, folder, host =>
-      host.rehearse({ signal, onStage: (_, { transform }) => report(transform?.done) }, init.counts)
+  const { scratch, log, onProgress } = init
+  return rehearseInScratchFolder({ scratch: () => scratch, log }, init, async (folder, signal) => {
+    const copyMs = await copyStateToFolder(folder, init)
+    const sharedBytes = await measureFolderBytes(folder)
+    onProgress({ stage: 'rehearsing' })
+    const onStage: SwitchOptions['onStage'] = (_, { transform }) =>
+      onProgress({ stage: 'rehearsing', ...omitUndefined({ done: transform?.done, total: transform?.total }) })
+    const { before, after, replayed, ...run } = await withHostOnStateCopy({ ...init, signal }, folder, host =>
+      host.rehearse({ signal, onStage }, init.counts)
     )
-    const { entries: entriesAfter, bytes: bytesAfter, replayed, ...run } = result
     const replay = replayed !== undefined && replayed.readCount > 0 ? toReplay(replayed) : undefined
-    const diskBytes = Math.max(0, (await measureFolderBytes(folder)) - before)
-    const sizes = { entries: copied.entries, files: 0, bytesBefore: copied.bytes, entriesAfter, bytesAfter, diskBytes }
-    return { stateVersion: copied.meta.current, ...sizes, ...run, ...omitUndefined({ replay }), copyMs }
+    const diskBytes = Math.max(0, (await measureFolderBytes(folder)) - sharedBytes)
+    const sizes = {
+      entries: before.entries,
+      bytesBefore: before.bytes,
+      entriesAfter: after.entries,
+      bytesAfter: after.bytes
+    }
+    return { ...sizes, files: 0, diskBytes, ...run, ...omitUndefined({ replay }), copyMs }
   })
 }
 
-/**
- * Limits for the sample of entries, so that a large state does not delay an urgent patch. The time limit applies separately to copying the
- * entries and to passing them to `readEntry`.
- */
+/** Limits for the sample of entries, so that a large state does not delay an urgent patch. */
 const sampleLimits: StateSampleLimits = { entriesMax: 20_000, bytesMax: 16 * 1024 * 1024, durationMsMax: 5000 }
 
 /**
@@ -158,30 +153,23 @@ const sampleLimits: StateSampleLimits = { entriesMax: 20_000, bytesMax: 16 * 102
  * separate process. The upgrade itself is neither run nor measured. Never rejects.
  */
 export function replaySampledEntries(init: StateRehearsalInit): Promise<StateRehearsalResult> {
-  const { scratch, log, now, onProgress } = init
+  const { scratch, log, running, onProgress } = init
   return rehearseInScratchFolder({ scratch: () => scratch, log }, init, async (folder, signal) => {
-    const begun = now()
-    const { entries, meta } = await copyStateToFolder(folder, { ...init, signal }, sampleLimits)
-    const copyMs = now() - begun
+    const copyMs = await copyStateToFolder(folder, init)
     onProgress({ stage: 'rehearsing' })
-    const replay = await withHostOnStateCopy({ ...init, signal }, folder, async host =>
-      toReplay(await host.replayEntries(sampleLimits.durationMsMax, signal))
-    ).catch((thrown: unknown): ReplayResult => {
+    const { stateVersion, replay } = await withHostOnStateCopy({ ...init, signal }, folder, async host => {
+      const replayed = await host.replayEntries(sampleLimits, signal)
+      return { stateVersion: replayed.stateVersion, replay: toReplay(replayed) }
+    }).catch((thrown: unknown) => {
       if (!isUpgradeAtFault(thrown, signal)) throw thrown
       // The hang or the crash may be the fault of the version that runs now. So the new version is only stopped, and not marked as failed.
       // It can still be accepted with `instar resume`.
       const result = `did not finish: ${stripFullStop(messageOf(thrown))}`
-      return { isOfEntries: true, reads: 0, findings: [{ check: 'storedEntry', subject: 'readEntry', result }] }
+      const findings = [{ check: 'storedEntry', subject: 'readEntry', result }] as const
+      return { stateVersion: running?.object.version ?? 0, replay: { isOfEntries: true, reads: 0, findings } as const }
     })
-    return {
-      ...rehearsalSummaryWithoutMeasurements,
-      stateVersion: meta.current,
-      entries,
-      entriesAfter: entries,
-      copyMs,
-      unread: [],
-      replay
-    }
+    const entries = { entries: replay.reads, entriesAfter: replay.reads }
+    return { ...rehearsalSummaryWithoutMeasurements, stateVersion, ...entries, copyMs, unread: [], replay }
   })
 }
 
@@ -195,21 +183,19 @@ function toReplay({ readCount, refused }: EntryReplayResult): ReplayResult {
   return { ...replay, findings: [{ check: 'storedEntry', subject: 'the new version', result }] }
 }
 
-/** Makes the serving host copy its state into `folder`. @throws RehearsalNotRunError */
-export function copyStateToFolder(
-  folder: string,
-  init: StateRehearsalInit,
-  sample?: StateSampleLimits
-): Promise<CopiedState> {
-  const { signal, onProgress } = init
-  onProgress({ stage: 'copying' })
-  return init
-    .copyState(join(folder, 'state'), {
-      signal,
-      sample,
-      onProgress: ({ bytes }) => onProgress({ stage: 'copying', done: bytes })
-    })
-    .catch((thrown: unknown) => Promise.reject(new RehearsalNotRunError(thrown)))
+/** Replaces the copy of the state in `folder` with a fresh one. Returns the milliseconds that this took. @throws RehearsalNotRunError */
+export async function copyStateToFolder(folder: string, { stateDirectory, now }: StateRehearsalInit): Promise<number> {
+  const [begun, copy] = [now(), toCopyFolders(folder)]
+  try {
+    await shareDatabase(stateDirectory, join(copy.folder, 'state'), copy.tables)
+  } catch (thrown) {
+    throw new RehearsalNotRunError(toStateDatabaseError(thrown, folder))
+  }
+  return now() - begun
+}
+
+function toCopyFolders(folder: string): { readonly folder: string; readonly tables: string } {
+  return { folder: join(folder, 'copy'), tables: join(folder, 'tables') }
 }
 
 /** Runs `work` with a loaded process that can access only the copy in `folder`. @throws InstarError, RehearsalNotRunError */
@@ -220,7 +206,7 @@ export async function withHostOnStateCopy<T>(
   kind: RehearsalKind = { isCopy: true, ...omitUndefined({ back: init.back, running: init.running }) }
 ): Promise<T> {
   const { signal, log } = init
-  const host = await startRehearsalHost(init, folder, kind)
+  const host = await startRehearsalHost(init, toCopyFolders(folder), kind)
   try {
     // Lower the rehearsal's priority below that of the serving host, but only a little. A much lower priority would starve the rehearsal on
     // a busy machine.

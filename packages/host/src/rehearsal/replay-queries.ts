@@ -5,10 +5,7 @@
 // errors of the rest of the rehearsal. So the replay runs separately, after the rehearsal and on its own copy. That copy contains the whole
 // state, because even correct code fails if entries are missing.
 
-import { rm } from 'node:fs/promises'
-import { join } from 'node:path'
 import { isBlockingFinding, type HostPlan, type ReplayResult, type RouteOmissionCause } from '@instar/core'
-import { measureFolderBytes } from '@instar/disk'
 import {
   addOmittedRoutesToResult,
   createSkippedReplay,
@@ -40,13 +37,6 @@ interface QueryReplayInit extends StateRehearsalInit {
 }
 
 /**
- * Limits for the copy of the state. They apply if only the replay needs a copy, as for an urgent patch, so that a large state does not
- * delay the upgrade.
- */
-const copyLimits = { bytesMax: 256 * 1024 * 1024, durationMsMax: 10_000 }
-const stateTooLargeReason = 'the state is too large for a quick copy (`instar peer rehearse` has no limit)'
-
-/**
  * How long the replay waits before it retries a query whose responses differ. A host has all its data as soon as it is open, so the delay
  * only needs to outlast a short load spike on the machine.
  */
@@ -69,18 +59,13 @@ export async function replayQueriesAndExtendReport(
   init: QueryReplayInit,
   report: StateRehearsalReport
 ): Promise<StateRehearsalResult> {
-  const { scratch, stateDirectory, log, queries } = init
+  const { scratch, log, queries } = init
   if (queries.length === 0 || report.replay?.findings.some(isBlockingFinding) === true) return { ok: true, report }
   const withReplay = (replay: ReplayResult): StateRehearsalReport => ({
     ...report,
     replay: { ...replay, sampled: queries.length, ...(report.replay && { entries: report.replay.reads }) }
   })
-  const measure = async (): Promise<number> => {
-    const bytes = await measureFolderBytes(stateDirectory)
-    if (init.isSample && bytes > copyLimits.bytesMax) throw new ReplaySkippedError(stateTooLargeReason)
-    return bytes
-  }
-  const result = await rehearseInScratchFolder({ scratch: () => scratch, measure, log }, init, async (folder, signal) =>
+  const result = await rehearseInScratchFolder({ scratch: () => scratch, log }, init, async (folder, signal) =>
     withReplay(await replayOnCopy({ ...init, signal }, folder))
   )
   if (result.ok)
@@ -97,7 +82,7 @@ async function replayOnCopy(init: QueryReplayInit, folder: string): Promise<Repl
   const pace = { ...defaultReplayTiming, settleMs, signal }
   const copy = { folder, replayAtMs: Date.now() }
   const onFreshCopy = async <T>(work: (target: ReplayTarget) => Promise<T>): Promise<T> => {
-    await makeCopy(init, folder)
+    await copyStateToFolder(folder, init)
     init.onProgress({ stage: 'replaying recent requests' })
     return withMutedHost({ ...init, plan: serving }, copy, 'the running release', host => work(toReplayTarget(host)))
   }
@@ -138,16 +123,6 @@ async function markPreservedResults(
     const preserves = preserved.find(each => revision === serving.object.revision && each.method === route)
     return { ...baseline, preserves }
   })
-}
-
-async function makeCopy(init: QueryReplayInit, folder: string): Promise<void> {
-  await rm(join(folder, 'state'), { recursive: true, force: true })
-  const late = init.isSample && AbortSignal.timeout(copyLimits.durationMsMax)
-  try {
-    await copyStateToFolder(folder, late ? { ...init, signal: AbortSignal.any([init.signal, late]) } : init)
-  } catch (thrown) {
-    throw late?.aborted ? new ReplaySkippedError(stateTooLargeReason) : thrown
-  }
 }
 
 /**

@@ -35,21 +35,15 @@ export function buildNodePermissionArguments(read: readonly string[], write: rea
   ]
 }
 
-/** The folders from which a host loads its code, and to which it copies its state. */
-export interface HostFolders {
-  readonly bundles: string
-  readonly scratch?: string | undefined
-}
-
 /**
  * Returns the folders that a serving host may read and write in its sandbox. A missing folder is left out here, because the host process
  * reports that problem itself.
  */
-export function buildHostSandboxAccess(stateDirectory: string, folders: HostFolders | undefined): SandboxAccess {
-  if (folders === undefined) return {}
+export function buildHostSandboxAccess(stateDirectory: string, bundles: string | undefined): SandboxAccess {
+  if (bundles === undefined) return {}
   return {
-    read: [folders.bundles].filter(path => existsSync(path)),
-    write: [stateDirectory, folders.scratch ?? []].flat().filter(path => existsSync(path))
+    read: [bundles].filter(path => existsSync(path)),
+    write: [stateDirectory].filter(path => existsSync(path))
   }
 }
 

@@ -17,12 +17,7 @@ import {
   openSessionMethodName,
   outboxSessionArguments
 } from '@instar/simulator-runtime/codec'
-import type {
-  CopiedState,
-  FacadeDescription,
-  StateCopyOptions,
-  TwinBuildProgress
-} from '@instar/simulator-runtime/host'
+import type { FacadeDescription, TwinBuildProgress } from '@instar/simulator-runtime/host'
 import { toRequestEnvelope } from '../protocol/envelope.js'
 import { CallGate } from './call-gate.js'
 import { defaultCallQueueLimits } from './call-queue.js'
@@ -117,7 +112,11 @@ export class HostManager {
       const error = new InstarError('Stopped', 'The peer has stopped before the switch.')
       return { ok: false, error, restored: false, timings: { stagesMs: {}, pauseMs: 0 } }
     }
-    return this.#switch(plan, options)
+    const switched = await this.#switch(plan, options)
+    const host = this.#serving?.host
+    // The caller may ask for the next switch at once, which then waits for this restart.
+    if (!switched.ok && !this.#stopped && host?.hasForeignCode === true) void this.#restartHost(host)
+    return switched
   }
 
   /**
@@ -214,15 +213,12 @@ export class HostManager {
     }
   }
 
-  /**
-   * Copies the state while the host keeps serving calls. A switch to another host process interrupts the copy.
-   *
-   * @throws InstarError Stopped, DiskFull, StateDamaged, HostFailed
-   */
-  async copyState(to: string, options: StateCopyOptions): Promise<CopiedState> {
-    if (this.#serving === undefined)
-      throw new InstarError('Stopped', 'The state cannot be copied, because no host process is running.')
-    return this.#serving.host.copyState(to, options)
+  /** Runs the rehearsal of an upgrade on the whole state; see `HostProcess.noteWritesDuring`. */
+  protected noteWritesDuring<T extends { readonly ok: boolean }>(
+    plan: HostPlan,
+    rehearse: () => Promise<T>
+  ): Promise<T> {
+    return this.#serving?.host.noteWritesDuring(plan, rehearse) ?? rehearse()
   }
 
   lastServed(): ServedHostPlan | undefined {

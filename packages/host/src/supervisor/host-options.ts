@@ -5,7 +5,7 @@ import type { CallHeader } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { FacadeDescription, OutgoingCall, SimulationObjectFailure } from '@instar/simulator-runtime/host'
 import type { CallQueueLimits } from './call-queue.js'
-import { buildHostSandboxAccess, type HostFolders } from './confinement.js'
+import { buildHostSandboxAccess } from './confinement.js'
 import type { MethodFault } from './fault-record.js'
 import type { HostProcessInit, SharedHostInit } from './host-child.js'
 
@@ -54,8 +54,8 @@ export interface HostManagerInit extends SharedHostInit {
   readonly health?: Pick<CallHealthMonitor, 'selectWindow' | 'recordResponse' | 'recordOutgoingCalls'>
   /** Callers are asked to retry after this time if no host is running. */
   readonly retryAfterMs?: number
-  /** Returns the folders, other than the state's folder, that a host running this plan may access in the sandbox. */
-  readonly folders?: (plan: HostPlan) => HostFolders
+  /** The folder of the bundles, which a host may read in the sandbox. */
+  readonly bundlesFolder?: string
   /** Where rehearsals keep their states. */
   readonly scratch: ScratchFolderManager
 }
@@ -79,7 +79,7 @@ export function buildHostProcessInit(
     stateDirectory,
     modulePath,
     now,
-    reach: buildHostSandboxAccess(stateDirectory, init.folders?.(plan)),
+    reach: buildHostSandboxAccess(stateDirectory, init.bundlesFolder),
     members: init.members,
     inspectPort: init.dev?.inspectPort,
     onCall: (header, body, { signal }) => init.outgoing(toOutgoingCall(header, body, signal)),

@@ -12,23 +12,21 @@ import {
 import type { Channel } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type {
-  CopiedState,
   DeadLetterRetryRequest,
   DeadLetterSelection,
-  EntryReplayResult,
   FacadeDescription,
   InPlaceSwitchResult,
   PreservedResult,
   QueuedCallListOptions,
   QueuedCallSelection,
-  StateCopyOptions,
+  StateSampleLimits,
   TimerControl,
   TransformRehearsalResult,
   TwinBuildProgress
 } from '@instar/simulator-runtime/host'
 import { createRedactor, type Redactor } from '@instar/sandbox'
 import { HostChildProcess, hostCloseTimeoutMs, type HostProcessInit } from './host-child.js'
-import { toModuleKey, type HostMetrics } from '../protocol/host-protocol.js'
+import { toModuleKey, type HostMetrics, type HostRequests } from '../protocol/host-protocol.js'
 import { fromHostFailure, HostRequestClient } from '../protocol/host-requests.js'
 import { describeHostExit, type HostProcessExit } from '../protocol/watchdog-report.js'
 import type { SwitchOptions } from '@instar/driver'
@@ -100,6 +98,9 @@ export class HostProcess {
   #facades: readonly FacadeDescription[] = []
   readonly #control: HostRequestClient
   #preparedRevision: number | undefined
+  #hasForeignCode = false
+  /** The chain id of the upgrade whose rehearsal has passed, while the host has noted all writes since. */
+  #rehearsed: string | undefined
 
   /**
    * Starts a host process. Code of the service runs only after `load`.
@@ -137,6 +138,11 @@ export class HostProcess {
 
   get alive(): boolean {
     return !this.#child.gone.aborted
+  }
+
+  /** Whether this process has imported an upgrade that its plan does not name. It must end if that upgrade does not happen (P1). */
+  get hasForeignCode(): boolean {
+    return this.#hasForeignCode
   }
 
   /** The object and the simulation objects, each with its version and methods. Empty before `load` has succeeded. */
@@ -237,22 +243,60 @@ export class HostProcess {
    */
   async prepare({ plan, facades }: HostProcess, signal: AbortSignal): Promise<void> {
     const [running, indexes] = [listObjectIndexes(this.#facades), listObjectIndexes(facades)]
+    const modules: Record<string, string> = {}
+    // This request needs no timeout, because the host limits the duration of each call to the upgrade's code (§8).
+    const request = (task: string) =>
+      this.#control.request(
+        'prepare',
+        { plan, modules, indexes, isRehearsed: this.#rehearsed === plan.object.chainId },
+        { task, timeoutMs: noTimeoutMs, signal, graceMs: cancelGraceMs }
+      )
     // Ask nothing of this host without need, because the next version may repair a fault that makes it hang.
-    const hasNewIndex = indexes.some(index => !running.some(each => isSameJson(each, index)))
+    if (running !== undefined && (await this.#mayHaveSwept(plan)))
+      // Nothing may block a rollback (R22), and the next host does what is left.
+      return request('convert its entries back').catch((err: unknown) => {
+        // A full disk would stop the next host too. The peer retries, and calls then need not wait.
+        if (err instanceof InstarError && err.code === 'DiskFull') throw err
+        this.#init.log.warn({ err }, 'the entries could not be converted back in advance, so calls wait for that')
+      })
+    const hasNewIndex = indexes?.some(index => running?.some(each => isSameJson(each, index)) !== true) === true
     const step = plan.steps.find(each => each.transform === 'entries') ?? (hasNewIndex ? plan.steps.at(-1) : undefined)
     if (step === undefined) return
     this.#preparedRevision = step.toRevision
-    // This request needs no timeout, because the host limits the duration of each call to the upgrade's code (§8).
-    await this.#control.request(
-      'prepare',
-      { plan, indexes },
-      {
-        task: 'build the new state',
-        timeoutMs: noTimeoutMs,
-        signal,
-        graceMs: cancelGraceMs
-      }
-    )
+    const isLoaded = listPlanModules(this.#plan).some(each => toModuleKey(each) === toModuleKey(step))
+    if (step.transform === 'entries' && indexes !== undefined && !isLoaded) {
+      modules[toModuleKey(step)] = await this.#init.modulePath(step)
+      this.#hasForeignCode = true
+    }
+    await request('build the new state')
+  }
+
+  /**
+   * Runs the rehearsal of an upgrade, and lets the host note the writes from its start on. If it passes, {@link prepare} checks only those
+   * writes, instead of all entries.
+   */
+  async noteWritesDuring<T extends { readonly ok: boolean }>(
+    { object, steps }: HostPlan,
+    rehearse: () => Promise<T>
+  ): Promise<T> {
+    if (listObjectIndexes(this.#facades) === undefined || steps.at(-1)?.transform !== 'entries') return rehearse()
+    const note = (isOn: boolean): Promise<boolean> =>
+      // Ignore errors. Without the notes, `prepare` only takes longer.
+      this.#control
+        .request('noteWrites', isOn, { task: 'note its writes', timeoutMs: responseTimeoutMs })
+        .catch(() => false)
+    this.#rehearsed = undefined
+    const isNoting = await note(true)
+    const result = await rehearse()
+    if (isNoting && result.ok) this.#rehearsed = object.chainId
+    else await note(false)
+    return result
+  }
+
+  /** Whether a plan rolls a version back whose entries may have their new form. False if the host does not respond. */
+  async #mayHaveSwept({ reverse: [step] = [] }: HostPlan): Promise<boolean> {
+    const metrics = step && (await this.stats())
+    return metrics !== undefined && metrics.conversions?.find(each => each.version === step?.from)?.share !== 0
   }
 
   /** Sends the current list of members to the host, unless the list is unchanged since it was last sent. */
@@ -299,27 +343,11 @@ export class HostProcess {
       .catch(() => undefined)
   }
 
-  /**
-   * Copies the state while the host serves calls; see `HostRuntime.copyState`.
-   *
-   * @throws InstarError Stopped, DiskFull, StateDamaged, HostFailed
-   */
-  copyState(to: string, { signal, sample, onProgress }: StateCopyOptions): Promise<CopiedState> {
-    const request = { to, ...omitUndefined({ sample }) }
-    return this.#control.request('copyState', request, {
-      task: 'copy its state',
-      timeoutMs: noTimeoutMs,
-      signal,
-      graceMs: noTimeoutMs,
-      onProgress
-    })
-  }
-
-  /** Passes the entries of a copy of the state to the new code; see `TransformRehearsal.replay`. @throws InstarError */
-  replayEntries(durationMsMax: number, signal: AbortSignal): Promise<EntryReplayResult> {
-    return this.#control.request('replayEntries', durationMsMax, {
+  /** Passes some entries of a copy of the state to the new code; see `TransformRehearsal.replay`. @throws InstarError */
+  replayEntries(sample: StateSampleLimits, signal: AbortSignal): Promise<HostRequests['replayEntries']['answer']> {
+    return this.#control.request('replayEntries', sample, {
       task: 'read the stored entries',
-      timeoutMs: Math.min(noTimeoutMs, this.#openMs + durationMsMax),
+      timeoutMs: Math.min(noTimeoutMs, this.#openMs + sample.durationMsMax),
       signal
     })
   }
@@ -423,6 +451,7 @@ export class HostProcess {
   }
 }
 
-function listObjectIndexes(facades: readonly FacadeDescription[]): NonNullable<FacadeDescription['indexes']> {
-  return facades.find(each => each.role === 'object')?.indexes ?? []
+/** Returns the indexes of the object, or undefined if it has no collections. */
+function listObjectIndexes(facades: readonly FacadeDescription[]): FacadeDescription['indexes'] {
+  return facades.find(each => each.role === 'object')?.indexes
 }

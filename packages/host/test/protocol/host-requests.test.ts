@@ -53,14 +53,14 @@ describe('requests to a host process', () => {
 
   it('report their progress', async () => {
     const { peer } = connect({
-      copyState: ({ to }, { report }) => {
-        report({ entries: 1, bytes: to.length })
-        return { entries: 1 } as never
+      open: (_, { report }) => {
+        report({ stage: 'opened', detail: {} })
+        return {} as never
       }
     })
-    await peer.request('copyState', { to: 'here' }, { ...task, onProgress: note })
-    await peer.request('copyState', { to: 'there' }, task)
-    expect(events).toEqual([{ entries: 1, bytes: 4 }])
+    await peer.request('open', undefined, { ...task, onProgress: note })
+    await peer.request('open', undefined, task)
+    expect(events).toEqual([{ stage: 'opened', detail: {} }])
   })
 
   it('fail with the error of the host, even if its code is unknown', async () => {

@@ -5,7 +5,7 @@ import { buildHostSandboxAccess, buildNodePermissionArguments } from '../../src/
 const [bundles, state] = [import.meta.dirname, tmpdir()]
 
 it('a serving host writes to its state, and only reads its code', () => {
-  expect(buildHostSandboxAccess(state, { bundles, scratch: '/missing' })).toEqual({ read: [bundles], write: [state] })
+  expect(buildHostSandboxAccess(state, bundles)).toEqual({ read: [bundles], write: [state] })
 })
 
 it('a rehearsed host writes only to its copy', () => {

@@ -146,9 +146,7 @@ function createHostProcessComponents(
     queue: config.queue,
     record: hostRecord,
     sandbox: foundation.sandbox,
-    // Hide the scratch folder from the simulation objects of a program. The peer copies the program's state into that folder, so a
-    // simulation object with access could mount a symlink attack on the copy.
-    folders: ({ object }) => ({ bundles: paths.bundles, scratch: object.program ? undefined : paths.scratch }),
+    bundlesFolder: paths.bundles,
     health,
     onBroken: error => {
       events.emit('problem', error.message)

@@ -18,7 +18,7 @@ import {
   statePartListsFolder
 } from './directories.js'
 import { findFolderClaim } from './stamp.js'
-import { writeStateMarkerFile } from '@instar/simulator-runtime/host'
+import { checkpointsFolderName, writeStateMarkerFile } from '@instar/simulator-runtime/host'
 import { assertFolderUnused, assertNoOpenFiles, claimFolder } from './adopted.js'
 import { bindDataFolder, dataFolderOf, findFolderBinding, snapshotStoreOf } from './binding.js'
 
@@ -59,6 +59,10 @@ export async function beginStateBackup(
   await writeStateMarkerFile(to)
   return async () => {
     await copyDatabase(from, to)
+    for (const name of symlinkSafeFs.list(join(from, checkpointsFolderName))) {
+      const path = join(checkpointsFolderName, name)
+      await symlinkSafeFs.on(join(from, path), pinned => copyDatabase(pinned.toString(), join(to, path)))
+    }
     for (const each of copies) if (existsSync(each.from)) await each.copy.finish()
     const occupant = findDataFolderOccupant(from)
     if (occupant === undefined) return undefined
