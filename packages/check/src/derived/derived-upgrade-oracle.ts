@@ -119,6 +119,21 @@ export class DerivedUpgradeOracle {
   }
 
   /**
+   * Call this after the rollback of `version`. Entries that its trial has not written may still hold the data that the upgrade loses on
+   * purpose. The old class then expects that data again, if the real state differs from the expected one in nothing else.
+   */
+  async acceptSurvivingData(version: number): Promise<void> {
+    const { lineage, loadEntries } = this.#init
+    const step = lineage.derived.get(version)
+    const old = this.#init.reference().objectOf(revisionOfVersion(lineage, version - 1))
+    if (step === undefined || old === undefined || !this.#altersOldData(step)) return
+    const real = await loadEntries()
+    const [reduced, expected] = [await this.#reduce(step, real), await this.#reduce(step, old.state.entries())]
+    if (reduced && expected && MemoryState.fromEntries(reduced).equals(MemoryState.fromEntries(expected)))
+      old.setState(MemoryState.fromEntries(real))
+  }
+
+  /**
    * Checks that the converters can convert the arguments of a call. Also records whether the call has written data that older contracts
    * cannot express.
    * @throws ViolationError
@@ -268,19 +283,23 @@ export class DerivedUpgradeOracle {
     const reference = this.#init.reference()
     const revision = revisionOfVersion(this.#init.lineage, step.version - 1)
     const old = reference.objectOf(revision)
-    let entries: StoredEntries | undefined
-    try {
-      if (old !== undefined && this.#canConvertExpectedState(step))
-        entries = await this.converters.get(step)?.applyDeclaredLosses(old.state.entries())
-    } catch (error) {
-      // Ignore a violation, because no peer converts this state.
-      if (!(error instanceof ViolationError)) throw error
-    }
+    const entries = old && (await this.#reduce(step, old.state.entries()))
     if (!this.#altersOldData(step)) return
     if (entries !== undefined) old?.setState(MemoryState.fromEntries(entries))
     // A hand-written transform has no stored types. Its old class keeps all data, and only the comparison ignores the declared losses.
     const keepsState = entries !== undefined || step.derivation.hasOwnTransform === true
     reference.stopPredicting(keepsState ? revision - 1 : revision, -1)
+  }
+
+  /** Returns an old state without the data that an upgrade loses on purpose, or `undefined` if its converters do not apply to it. */
+  async #reduce(step: DerivedUpgradeOrExtension, old: StoredEntries): Promise<StoredEntries | undefined> {
+    try {
+      return this.#canConvertExpectedState(step) ? await this.converters.get(step)?.applyDeclaredLosses(old) : undefined
+    } catch (error) {
+      // Ignore a violation, because no peer converts this state.
+      if (error instanceof ViolationError) return undefined
+      throw error
+    }
   }
 
   /** Whether the converters of an upgrade apply to the expected state of its old contract. They do not if a migration comes between. */

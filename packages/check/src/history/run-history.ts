@@ -221,7 +221,7 @@ class HistoryRunner {
     // earlier responses, so discard those. Only the oracle's predictions can verify the new responses.
     if ([...lineage.derived.keys()].some(each => each > current !== each > this.#lifecycle.current))
       this.#verifier.clearResponses()
-    if (step.event === 'rollBack') await this.#reviewRollback(hasMisfits)
+    if (step.event === 'rollBack') await this.#reviewRollback(current, hasMisfits)
     await this.#oracle.refresh()
     await this.#retryLastCommand()
     this.#verifier.clearUnservedResponses()
@@ -231,7 +231,8 @@ class HistoryRunner {
   }
 
   /** @param isUnpredictable whether the new class behaves differently, so that the old class cannot predict what the rollback has cut */
-  async #reviewRollback(isUnpredictable: boolean): Promise<void> {
+  async #reviewRollback(from: number, isUnpredictable: boolean): Promise<void> {
+    await this.#oracle.acceptSurvivingData(from)
     const old = this.#reference.objectOf(revisionOfVersion(this.#run.lineage, this.#lifecycle.current))
     if (isUnpredictable) old?.setState(MemoryState.fromEntries(await this.#real.stored.loadEntries('object')))
     await this.#trialWrites.recordStaleData(old?.state)

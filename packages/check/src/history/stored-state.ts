@@ -1,14 +1,15 @@
 import { messageOf } from '@instar/core'
 import type { ReadEntry } from '@instar/simulator-runtime'
 import {
-  byteKeyToBuffer,
+  ConvertingDatabase,
+  iterateEntryChunks,
+  iterateStoredEntries,
   LazyStateEntry,
   openStateDatabase,
   readMetaRecord,
   stripKeySpacePrefix,
   toKeySpacePrefix,
-  toPrefixUpperBound,
-  type BinaryLevelDatabase
+  toPrefixKeyRange
 } from '@instar/simulator-runtime/internal'
 import { isWrongResult, ViolationError, type CheckViolation } from '../violation.js'
 import { areEqualValues, formatValueShort } from '../plain-values.js'
@@ -25,29 +26,28 @@ import { adviseOnStaleData, rollbackAdvice } from '../remedies.js'
 import { classOfVersion, revisionOfVersion, storesOwnCompleteState, type VersionsUnderTest } from '../versions.js'
 import type { VersionLifecycle } from './steps.js'
 
-/** Reads the data that the checked code has actually stored in its database. */
+/** Reads the data that the checked code has actually stored in its database. An unconverted entry appears in its new form. */
 export class StoredStateReader {
-  #place: { readonly db: BinaryLevelDatabase; readonly directory: string } | undefined
+  #place: { readonly db: ConvertingDatabase; readonly directory: string; isOpen(): boolean } | undefined
 
   /** Opens the database of the test object. */
-  readonly open = async (directory: string): Promise<BinaryLevelDatabase> => {
-    const db = await openStateDatabase(directory)
-    this.#place = { db, directory }
-    return db
+  readonly open = async (directory: string): Promise<ConvertingDatabase> => {
+    const level = await openStateDatabase(directory)
+    this.#place = { db: new ConvertingDatabase(level), directory, isOpen: () => level.status === 'open' }
+    return this.#place.db
   }
 
   /** Returns the stored entries of the object, or of the simulation object for one contract version. Empty while the database is closed. */
   async loadEntries(owner: 'object' | number): Promise<StoredEntries> {
-    if (this.#place?.db.status !== 'open') return new Map()
+    if (this.#place?.isOpen() !== true) return new Map()
     const { db, directory } = this.#place
     const spaces = (await readMetaRecord(db, directory))?.meta.spaces
     const space = owner === 'object' ? spaces?.object : (spaces?.past[owner] ?? spaces?.future[owner])
     if (space === undefined) return new Map()
-    const prefix = toKeySpacePrefix(space)
-    const entries = await db
-      .iterator({ gte: byteKeyToBuffer(prefix), lt: byteKeyToBuffer(toPrefixUpperBound(prefix)) })
-      .all()
-    return new Map(entries.map(([key, value]) => [stripKeySpacePrefix(key.toString('latin1')), value]))
+    const entries = new Map<string, Buffer>()
+    for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(toKeySpacePrefix(space)))))
+      for (const [key, value] of part) entries.set(stripKeySpacePrefix(key), value)
+    return entries
   }
 }
 

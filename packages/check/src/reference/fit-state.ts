@@ -18,7 +18,7 @@ export function fitToCollections(entries: StoredEntries, types: CollectionTypes)
     const bytes =
       type.findProblem(key, original) === undefined
         ? original
-        : encodeFittingPart({ type, prefix: '', indexes: [] }, type.decodeKey(key), decodeStoredValue(original))
+        : encodeFittingPart({ type }, type.decodeKey(key), decodeStoredValue(original))
     const unique = type.indexes.flatMap(each =>
       each.isUnique ? { ...each, prefix: `${type.name}/${each.name}/` } : []
     )

@@ -28,6 +28,10 @@ describe('with collections, the check', { timeout: propertyTimeout(120_000) }, (
     expect(report.passed, describeReport(report)).toBe(true)
   })
 
+  it('accepts that a rollback brings back the dropped data of entries that the trial has not written', async () => {
+    expect((await judge(correctReleases['a declared loss of a field']!, 60)).fault).toBeUndefined()
+  })
+
   it.each(['a renamed field', 'a patch that adds a unique index'])('passes %s in a network', async name => {
     const { versions } = correctReleases[name]!
     const network = defineNetwork({
