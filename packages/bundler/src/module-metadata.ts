@@ -17,6 +17,7 @@ import type {
   UpgradeDefinition
 } from '@instar/simulator-runtime'
 import { diffDerivedUpgrade, type ContractDiffLine } from '@instar/simulator-runtime/derive'
+import { compileInPlaceCode } from '@instar/simulator-runtime/shapes'
 import { type CollectionsSummary, summarizeCollections } from './collection-facts.js'
 import { compareContracts, type ContractSummary, summarizeContract } from './contract-facts.js'
 import { assertGrpcChangesHandled } from './grpc-upgrade.js'
@@ -52,6 +53,13 @@ export interface ModuleMetadata {
   readonly diff?: readonly ContractDiffLine[]
   /** The names in `stored` of a derived upgrade. Absent if the author has written the transform. */
   readonly stored?: readonly string[]
+  /**
+   * Present if a derived upgrade leaves some collections where they are. It converts those in `converted` at each read and write. A rollback
+   * pauses calls for those in `reversed`.
+   */
+  readonly inPlace?: Readonly<Record<'converted' | 'reversed', readonly string[]>> & {
+    readonly rebuildsUntyped: boolean
+  }
   /** The methods of the old contract that a peer refuses after its upgrade. Absent if there are none. */
   readonly refused?: readonly string[]
   /** The options of the new class that decide how it behaves, by name. The value is a short text, or empty for a flag or a function. */
@@ -190,13 +198,16 @@ function convertsNoCalls({ from, derivation }: Partial<UpgradeDefinition>): bool
 function summarizeDerivation(
   old: Contract,
   next: ClassDefinition,
-  { derivation, oldCollections }: Partial<UpgradeDefinition>
-): Pick<ModuleMetadata, 'refusable' | 'diff' | 'stored'> {
+  upgrade: Partial<UpgradeDefinition>
+): Pick<ModuleMetadata, 'refusable' | 'diff' | 'stored' | 'inPlace'> {
+  const { derivation, oldCollections } = upgrade
   if (derivation === undefined) return {}
   const { refusable, stored, hasOwnTransform } = derivation
   const classes = { old: omitUndefined({ collections: oldCollections }), new: next }
   const diff = diffDerivedUpgrade({ old, new: next.contract }, derivation, classes)
-  return { refusable, diff, ...(!hasOwnTransform && { stored }) }
+  const { layout, reversed = [] } = compileInPlaceCode(upgrade) ?? {}
+  const inPlace = layout && { converted: layout.converted, reversed, rebuildsUntyped: layout.rebuildsUntyped }
+  return { refusable, diff, ...(!hasOwnTransform && { stored }), ...omitUndefined({ inPlace }) }
 }
 
 function summarizeOptions(code: Partial<ClassDefinition>): Pick<ModuleMetadata, 'options' | 'turnedOff'> {

@@ -126,7 +126,7 @@ async function diffClass(
   if (lines.length === 0 && old?.bundle === bundle) return [toLine('none: the code is the same')]
   return [
     ...(lines.length > 0 ? lines : [toLine('~ only the code; the contract stays as it is')]),
-    toLine(describeStoredData(upgrade, after)),
+    ...(describeConversionInPlace(upgrade, after) ?? [describeStoredData(upgrade, after)]).map(toLine),
     // A patch rarely changes how data is stored, and the line above already warns its author.
     ...(hasUntypedData(after) && !(upgrade.compatible && upgradeSharesState(upgrade)) ? [toLine(untypedDataText)] : [])
   ]
@@ -138,7 +138,21 @@ function hasUntypedData({ facts }: BuiltClass): boolean {
   return facts.collections === undefined || facts.hasUntypedData === true
 }
 
-function describeStoredData({ transform }: ClassUpgrade, module: BuiltClass): string {
+/** Says which collections a derived upgrade converts in place, and which make its rollback pause. */
+function describeConversionInPlace({ transform, back }: ClassUpgrade, module: BuiltClass): string[] | undefined {
+  const { inPlace, stored = [] } = module.facts
+  if (inPlace === undefined || transform !== 'entries' || back === 'copy') return undefined
+  const { converted, reversed, rebuildsUntyped } = inPlace
+  const hasUntyped = rebuildsUntyped && (hasUntypedData(module) || stored.length > 0)
+  const rebuilt = formatNameList([...reversed, ...(hasUntyped ? ['the data outside collections'] : [])])
+  const lines = [
+    ...(converted.length === 0 ? [] : [`~ stored data: Instar converts ${formatNameList(converted)} in place`]),
+    ...(rebuilt === '' ? [] : [`~ stored data: Instar rebuilds ${rebuilt}, so a rollback pauses calls`])
+  ]
+  return lines.length > 0 ? lines : ['= stored data is not converted: the remaining collections stay as they are']
+}
+
+function describeStoredData({ transform, back }: ClassUpgrade, module: BuiltClass): string {
   const { facts } = module
   if (transform === 'none' || (facts.stored?.length === 0 && facts.oldCollections === undefined))
     return hasUntypedData(module)
@@ -148,7 +162,7 @@ function describeStoredData({ transform }: ClassUpgrade, module: BuiltClass): st
   if (facts.stored === undefined) return '~ stored data: your transform converts it'
   if (facts.oldCollections === undefined)
     return `~ stored data: Instar converts only ${formatNameList(facts.stored)}; other entries stay as they are`
-  return `~ stored data: Instar converts ${formatNameList(['the changed collections', ...facts.stored])}`
+  return `~ stored data: Instar rebuilds the whole state${back === 'transform' ? ', so a rollback pauses calls' : ''}`
 }
 
 function diffOptions(before: BuiltClass, after: BuiltClass): string[] {

@@ -140,6 +140,7 @@ function formatPeerSummary(status: PeerStatus, output: CommandOutput, historyMax
       (status.setAside ?? []).toSorted((a, b) => b.version - a.version).map(formatSetAsideLine),
       historyMax
     ),
+    ...(host.conversions ?? []).map(formatConversionLine),
     ...(status.keeps === undefined ? [] : [`keeps    ${status.keeps}`]),
     ...(status.warnings ?? []).map(each => `warning  ${each}`),
     ...formatOutboxLine(host, output),
@@ -370,6 +371,22 @@ export function formatPhaseAsVersionState(phase: Phase, output: CommandOutput): 
 
 export function colourVersionState(state: VersionState, output: CommandOutput): string {
   return state === 'waiting' ? state : output.style(stateColours[state], state)
+}
+
+type ConversionStatus = NonNullable<PeerStatus['host']['conversions']>[number]
+
+const conversionPhaseTexts: Readonly<Record<ConversionStatus['phase'], string>> = {
+  sweeping: 'the sweep is running',
+  reverting: 'a revert is converting them back',
+  trial: 'the sweep waits for the end of the trial',
+  retained: 'the sweep begins when the previous state expires',
+  disk: 'the sweep waits for free disk space',
+  queued: 'the sweep waits for other work'
+}
+
+function formatConversionLine({ version, collections, phase, share }: ConversionStatus): string {
+  const done = `${Math.floor(100 * share)} % of the entries are stored in the new form`
+  return `convert  v${version}, ${collections.join(', ')}: ${done}; ${conversionPhaseTexts[phase]}`
 }
 
 function formatSetAsideLine({ version, path, isComplete }: NonNullable<PeerStatus['setAside']>[number]): string {

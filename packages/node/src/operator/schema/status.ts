@@ -221,6 +221,22 @@ const hostStatusSchema = z.object({
       discarded: count.describe('Undelivered calls that are lost, because the dead-letter queue was full.')
     })
     .optional(),
+  conversions: z
+    .array(
+      z.object({
+        version,
+        collections: z.array(z.string()).readonly(),
+        phase: z
+          .enum(['sweeping', 'reverting', 'trial', 'retained', 'disk', 'queued'])
+          .describe(
+            'The sweep runs forward or back, or it waits: for the trial, for the previous state to expire, for disk space, or for other work.'
+          ),
+        share: z.number().min(0).max(1).describe('The estimated share of the data that has its new form.')
+      })
+    )
+    .readonly()
+    .optional()
+    .describe('The derived upgrades whose entries are still converted at each read and write, oldest first.'),
   timers: count.optional().describe('The number of timers that the object has set.'),
   isInFirstStart: z
     .literal(true)

@@ -60,6 +60,7 @@ export class HostStatsCache {
   }
 }
 
-function hasWork({ serving, switching, calls, outbox, building = [] }: HostProcessStats): boolean {
-  return !serving || switching || calls.running > 0 || (outbox?.waiting ?? 0) > 0 || building.length > 0
+function hasWork({ serving, switching, calls, outbox, building = [], conversions = [] }: HostProcessStats): boolean {
+  const isBuilding = building.length > 0 || conversions.some(each => each.phase === 'sweeping')
+  return !serving || switching || calls.running > 0 || (outbox?.waiting ?? 0) > 0 || isBuilding
 }

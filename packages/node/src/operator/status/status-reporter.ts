@@ -146,7 +146,7 @@ export class StatusReporter {
       audit: init.audit.head(),
       host: {
         ...(isCurrent && omitUndefined({ pid: hostStats.pid, outbox: hostStats.outbox, timers: hostStats.timers })),
-        ...(isCurrent && omitUndefined({ deadLetters: hostStats.deadLetters })),
+        ...(isCurrent && omitUndefined({ deadLetters: hostStats.deadLetters, conversions: hostStats.conversions })),
         ...(init.driver.serving && !host.serving && hostStats?.pid === undefined && { isIdle: true }),
         uptimeMs: hostStats?.uptimeMs ?? 0,
         heldCalls: hostStats?.held.calls ?? 0,
