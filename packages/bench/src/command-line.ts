@@ -88,7 +88,7 @@ export function formatBenchHelp(suites: readonly BenchmarkSuite[]): string {
   npm run bench -- <suite> [--only <pattern>] [--runs <n>] [--quick] [--json] [--peers <n,…>]
 
 Suites:
-${suites.map(suite => `  ${suite.name.padEnd(8)} ${suite.summary}`).join('\n')}
+${suites.map(suite => `  ${suite.name.padEnd(11)} ${suite.summary}`).join('\n')}
 
 Options:
   --only <p>      only cases whose name matches this regular expression
@@ -96,7 +96,7 @@ Options:
   --quick         short runs, to try out a suite; the results are less precise
   --json          one JSON object per line: suite, case, metric, unit, value, baseline, ratio
   --peers <n,…>   sizes of the networks of the suites fleet (default: 10,40) and crowd (default: 10000, at most 30000)
-  --against <dir> suites rpc, http, peer, fleet, crowd, idle, spread, switch: also measure another clone of Instar, for example an older commit
+  --against <dir> suites rpc, http, peer, fleet, crowd, idle, spread, switch, conversion: also measure another clone of Instar, for example an older commit
   --profiles <d>  suite crowd: write a CPU profile of each stage to this folder, which costs the peer time and memory
   -h, --help      this text
 

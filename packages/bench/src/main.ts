@@ -7,6 +7,7 @@ import { createBenchProgressLine } from './output/progress.js'
 import { formatTableByCase, formatTableByMetric } from './output/table.js'
 import { catchUpSuite } from './catch-up/suite.js'
 import { collectionsSuite } from './collections/suite.js'
+import { conversionSuite } from './conversion/suite.js'
 import { crowdSuite } from './crowd/suite.js'
 import { devSuite } from './dev/suite.js'
 import { fleetSuite } from './fleet/suite.js'
@@ -24,6 +25,7 @@ const suites: readonly BenchmarkSuite[] = [
   httpSuite,
   watchSuite,
   collectionsSuite,
+  conversionSuite,
   peerSuite,
   spreadSuite,
   fleetSuite,
