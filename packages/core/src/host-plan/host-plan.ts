@@ -373,6 +373,8 @@ export interface UnfinishedConversion extends CodeRef {
   /** The key prefix of the rebuilt entries. It identifies the conversion, and begins the names of its other key prefixes. */
   readonly space: string
   readonly layout: ConversionLayout
+  /** The time zone in which the author's converters run, even if the machine's zone changes. */
+  readonly timeZone?: string
   /** The key prefix of each index that only the old version has, by the index's id. */
   readonly oldIndexes: Readonly<Record<string, string>>
   /** The key prefix of each index that has the same rows in both versions, by its id in the old version. */

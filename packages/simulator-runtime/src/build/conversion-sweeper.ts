@@ -72,7 +72,7 @@ export class ConversionSweeper {
         share: layer === undefined ? 0 : await this.#estimateShare(layer)
       }
     }
-    return Promise.all(listActiveConversions(meta).map(describeOne))
+    return Promise.all(listActiveConversions(meta).filter(changesEntries).map(describeOne))
   }
 
   /** Sweeps the conversions that are due. Call it again after each change that can make one due. */
@@ -208,7 +208,13 @@ export function findOrReopenConversion(
   return [reopened, conversion]
 }
 
-function isSweepDue({ conversions = [], kept = [] }: StateMeta, { state, space }: UnfinishedConversion): boolean {
-  const isNewest = conversions.findLast(each => each.state === state)?.space === space
+function isSweepDue({ conversions = [], kept = [] }: StateMeta, conversion: UnfinishedConversion): boolean {
+  const { state, space } = conversion
+  const isNewest = conversions.findLast(each => each.state === state && changesEntries(each))?.space === space
   return !isNewest || !kept.some(each => each.checkpoint !== undefined && each.spaces.object === state)
+}
+
+/** False if the upgrade changes only methods. Its sweep then writes nothing, and need not wait. */
+function changesEntries({ layout: { converted, rebuilt, rebuildsUntyped } }: UnfinishedConversion): boolean {
+  return converted.length + rebuilt.length > 0 || rebuildsUntyped
 }

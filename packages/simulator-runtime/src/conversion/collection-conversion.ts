@@ -11,7 +11,7 @@ import {
   validateNow
 } from '../definition/derive/values.js'
 import type { ByteKey } from '../state/write-layer.js'
-import { createImpurityError, withoutClockAndRandom } from './purity.js'
+import { createImpurityError, findTimeZone, inTimeZone, withoutClockAndRandom } from './purity.js'
 
 /** As much of a new entry as the old version can hold. */
 export interface OldForm {
@@ -24,6 +24,8 @@ export interface OldForm {
 /** Converts the stored values of one collection between their old and their new form. */
 export class CollectionConversion {
   readonly types: OldAndNew<CollectionType>
+  /** The time zone of this process, if the author's converters may depend on it. */
+  readonly timeZone: string | undefined
   /** Reads use the plain `up`, because {@link check} or {@link down} has seen each old form under the guard. */
   readonly #up: ValueConverter
   readonly #guarded: EntryPartConverters
@@ -38,6 +40,14 @@ export class CollectionConversion {
     this.#hasAuthorCode = listLinksRecursively(link).some(({ change }) => (change?.up ?? change?.down) !== undefined)
     const guard = (convert: ValueConverter) => (this.#hasAuthorCode ? withoutClockAndRandom(convert) : convert)
     this.#guarded = { part: 'value', link, up: guard(up), down: guard(down) }
+    this.timeZone = this.#hasAuthorCode ? findTimeZone() : undefined
+  }
+
+  /** Returns a conversion that gives the results which this one gives in another time zone. */
+  inTimeZone(zone: string | undefined): CollectionConversion {
+    if (zone === undefined || (this.timeZone ?? zone) === zone) return this
+    const { link, down } = this.#guarded
+    return new CollectionConversion(this.types, link, { up: inTimeZone(zone, this.#up), down: inTimeZone(zone, down) })
   }
 
   /** Returns the new form of a value. It may lack defaults, which each read fills in. */
@@ -55,7 +65,8 @@ export class CollectionConversion {
     let stored: Buffer | null = null
     try {
       const [decodedKey, value] = [type.decodeKey(key), decodeStoredValue(bytes)]
-      let old = this.#guarded.down(value)
+      // The author's function may change a part of its input, for example with `sort`.
+      let old = this.#guarded.down(this.#hasAuthorCode ? decodeStoredValue(bytes) : value)
       try {
         old = type.parseValue(decodedKey, old)
       } catch {
@@ -84,6 +95,7 @@ export class CollectionConversion {
     assertNoProblem(issues && `\`up\` gives an invalid key (${formatFirstIssue(issues)})`)
     const converted = convertAndVerify(this.#guarded, old.decodeValue(bytes))
     if (!this.#hasAuthorCode && next.computedFields.length === 0) return
+    assertNoProblem(next.describeMissingComputedDefault(encodeStoredValue(this.#up(old.decodeValue(bytes)))))
     // The guard does not see a counter, or a function of `node:crypto`.
     const read = next.decodeValue(this.up(bytes))
     if (!areEqual(converted, read)) throw createImpurityError('gives another result each time')

@@ -316,7 +316,7 @@ function listSegments(record: UnfinishedConversion, { conversions }: InPlaceCode
     const from = toCollectionPrefix(state.from, name)
     const span = { from, to: toPrefixUpperBound(from) }
     if (!converted.includes(name)) return { kind: kept.includes(name) ? 'plain' : 'rebuilt', ...span }
-    const conversion = conversions.get(name)
+    const conversion = conversions.get(name)?.inTimeZone(record.timeZone)
     if (conversion === undefined) throw new TypeError(`version ${record.version} has no conversion of ${name}`)
     const { indexes } = conversion.types.old
     const [oldIndexes, sharedIndexes] = [

@@ -76,10 +76,22 @@ export function compileInPlaceCode(upgrade: Partial<UpgradeDefinition>): InPlace
 /** Whether each entry keeps its key, and its new form depends on nothing but its old form. */
 function canConvertInPlace(pair: CollectionPair, types: OldAndNew<CollectionType>, keys: ConverterPair): boolean {
   const hasSameKeys = pair.old === pair.new && isIdentity(keys) && types.old.hasTextKeys === types.new.hasTextKeys
-  const hasNewComputedDefault = types.new.computedFields.some(each => !types.old.computedFields.includes(each))
-  return (
-    hasSameKeys && !hasNewComputedDefault && !listLinksRecursively(pair.value).some(each => mayBeImpure(each.change))
-  )
+  const isImpure = listLinksRecursively(pair.value).some(each => mayBeImpure(each.change))
+  const hasNewComputedDefault = !isSubset(types.new.computedFields, types.old.computedFields)
+  // Without such an index, the new version could store entries for which the old form has no room.
+  const keepsUniqueIndexes = isSubset(listUniqueWidths(types.old), listUniqueWidths(types.new))
+  return hasSameKeys && !isImpure && !hasNewComputedDefault && keepsUniqueIndexes
+}
+
+/** Lists the number of fields of each unique index. A conversion can rename or compute those fields. */
+function listUniqueWidths({ indexes }: CollectionType): number[] {
+  return indexes.filter(each => each.isUnique).map(each => each.fields.length)
+}
+
+/** Whether each item occurs in `all` at least as often as in `some`. */
+function isSubset<T>(some: readonly T[], all: readonly T[]): boolean {
+  const count = (list: readonly T[], item: T): number => list.filter(each => each === item).length
+  return some.every(item => count(some, item) <= count(all, item))
 }
 
 /** Whether both versions accept the same entries, and have the same indexes. Rules in code are equal only in the same validator. */

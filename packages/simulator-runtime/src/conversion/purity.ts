@@ -3,15 +3,16 @@
 import type { Change } from '../definition/change.js'
 import type { ValueConverter } from '../definition/derive/converters.js'
 
-const clockOrRandomPattern = /\bnow\s*\(|\bnew Date\s*(?:\(\s*\)|[^\s(])|\brandom|\bgetRandomValues\b/i
+const impurePattern =
+  /\bnow\s*\(|\bnew Date\s*(?:\(\s*\)|[^\s(])|\brandom|\bgetRandomValues\b|\btoLocale|\blocaleCompare\b|\bIntl\b/i
 
 /**
- * Whether the code of a change shows that it may use the clock, random numbers or other entries. Its collection is then built before the
+ * Whether the code of a change shows that it may use the clock, random numbers, the locale or other entries. Its collection is then built before the
  * switch, so that each entry is converted only once. A function reaches other entries only through its second parameter.
  */
 export function mayBeImpure(change: Change | undefined): boolean {
   return [change?.up, change?.down].some(
-    convert => convert !== undefined && (convert.length > 1 || clockOrRandomPattern.test(String(convert)))
+    convert => convert !== undefined && (convert.length > 1 || impurePattern.test(String(convert)))
   )
 }
 
@@ -48,6 +49,25 @@ export function withoutClockAndRandom(convert: ValueConverter): ValueConverter {
     } finally {
       globalThis.Date = date
       Math.random = random
+    }
+  }
+}
+
+/** Returns the time zone in which `Date` computes local times. */
+export function findTimeZone(): string {
+  return process.env['TZ'] ?? new Intl.DateTimeFormat().resolvedOptions().timeZone
+}
+
+/** Wraps a converter, so that it computes local times in this time zone. That is slow, so use it only if the machine has another zone. */
+export function inTimeZone(zone: string, convert: ValueConverter): ValueConverter {
+  return value => {
+    const { TZ: own } = process.env
+    process.env['TZ'] = zone
+    try {
+      return convert(value)
+    } finally {
+      if (own === undefined) delete process.env['TZ']
+      else process.env['TZ'] = own
     }
   }
 }

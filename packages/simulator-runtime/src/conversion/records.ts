@@ -1,6 +1,6 @@
 // How a conversion changes the `meta` record: when it begins, when a revert takes it up again, and when it ends.
 
-import type { CodeRef, StateMeta, UnfinishedConversion } from '@instar/core'
+import { omitUndefined, type CodeRef, type StateMeta, type UnfinishedConversion } from '@instar/core'
 import { indexSpacesOf, nameMissingIndexes, updateCatalog, type IndexSpaces } from '../collections/catalog.js'
 import { listIndexDefinitions, type CollectionTypes } from '../collections/collection-type.js'
 import { computeIndexId, type IndexDefinition } from '../collections/indexes.js'
@@ -95,10 +95,19 @@ export function withMaintainedIndexes(meta: StateMeta, conversion: UnfinishedCon
 
 function addConversion(
   meta: StateMeta,
-  { version, bundle, entry, code: { layout } }: ConvertingUpgrade,
+  { version, bundle, entry, code: { layout, conversions } }: ConvertingUpgrade,
   spaces: Pick<UnfinishedConversion, 'space' | 'oldIndexes' | 'sharedIndexes'>
 ): StateMeta {
-  const conversion = { version, bundle, entry, state: meta.spaces.object, layout, ...spaces }
+  const timeZone = [...conversions.values()].find(each => each.timeZone !== undefined)?.timeZone
+  const conversion = {
+    version,
+    bundle,
+    entry,
+    state: meta.spaces.object,
+    layout,
+    ...spaces,
+    ...omitUndefined({ timeZone })
+  }
   return { ...meta, conversions: [...(meta.conversions ?? []), conversion] }
 }
 

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { useAndClose } from '@instar/core'
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import * as z from 'zod'
 import { restoreRetainedState } from '../../src/host.js'
 import { change, collection, defineUpgrade, type Change } from '../../src/index.js'
@@ -84,6 +84,40 @@ describe('a conversion in place', () => {
     expect(await listNotes()).toEqual([{ label: 'a' }, { label: 'b' }])
   })
 
+  it('keeps a written value whose `down` changes its input', async () => {
+    const Tagged = z.object({ tags: z.array(text) })
+    const to = defineStore({ users, notes: collection(text, Tagged) })
+    const sorting = change(Old, Tagged, {
+      up: ({ title }) => ({ tags: title.split(',') }),
+      down: ({ tags }) => ({ title: tags.sort().join() })
+    })
+    const { object, write, read } = await start([upgradeWith(sorting, { to })])
+    await object.upgrade()
+    await write(to, ({ notes }) => notes.put('a', { tags: ['z', 'a'] }))
+    expect(await read(to, ({ notes }) => notes.get('a'))).toEqual({ tags: ['z', 'a'] })
+  })
+
+  it('reads the same values after the time zone of the machine has changed', async () => {
+    onTestFinished(() => void vi.unstubAllEnvs())
+    vi.stubEnv('TZ', 'UTC')
+    const up = ({ title }: { title: string }) => ({ name: `${title}${new Date(0).getHours()}` })
+    const local = change(Old, New, { up, down: ({ name }) => ({ title: name.slice(0, 1) }) })
+    const { object, listNotes } = await start([upgradeWith(local)])
+    await object.upgrade()
+    vi.stubEnv('TZ', 'Asia/Tokyo')
+    await object.restart()
+    expect([await listNotes(), new Date(0).getHours()]).toEqual([[{ name: 'a0' }, { name: 'b0' }], 9])
+  })
+
+  it('ends at the commit, and is not shown, if the upgrade changes no collection', async () => {
+    const { object } = await start([defineUpgrade({ from: v1, to: v1, changes: [] })])
+    await object.upgrade()
+    expect(await object.host.describeConversions()).toEqual([])
+    await object.commit()
+    await object.host.swept()
+    expect(object.host.meta?.conversions).toBeUndefined()
+  })
+
   it('reruns a live query for a write, and not for the sweep', async () => {
     const stale: number[] = []
     const { object, write, watch } = await start([rename], { onStale: ids => stale.push(...ids) })
@@ -110,18 +144,22 @@ describe('a conversion in place', () => {
 
   it('sets aside the later of two entries that an old unique index cannot both hold', async () => {
     const from = defineStore({ notes: collection(text, Old, { indexes: { by: { fields: ['title'], unique: true } } }) })
-    const to = defineStore({ notes: collection(text, New) })
-    const { object, write, read, readAside } = await startStore([from, defineUpgrade({ from, to, changes: [renamed] })])
+    const to = defineStore({ notes: collection(text, New, { indexes: { by: { fields: ['name'], unique: true } } }) })
+    const changes = [
+      change(Old, New, { up: ({ title }) => ({ name: title }), down: ({ name }) => ({ title: name.toLowerCase() }) })
+    ]
+    const { object, write, read, readAside } = await startStore([from, defineUpgrade({ from, to, changes })])
     await write(from, ({ notes }) => Promise.all(['m', 'n'].map(title => notes.put(title, { title }))))
     await object.upgrade()
     await write(to, async ({ notes }) => {
+      await notes.del('n')
       await notes.put('m', { name: 'n' })
       await notes.put('n', { name: 'm' })
     })
-    await write(to, ({ notes }) => notes.put('a', { name: 'm' }))
+    await write(to, ({ notes }) => notes.put('a', { name: 'M' }))
     await object.rollBack(1, 'transform')
     expect(await read(from, ({ notes }) => notes.index('by').keys().all())).toEqual(['n', 'm'])
-    expect(await readAside()).toEqual({ '!notes!a': { name: 'm' } })
+    expect(await readAside()).toEqual({ '!notes!a': { name: 'M' } })
   })
 })
 

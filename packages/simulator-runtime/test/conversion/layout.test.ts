@@ -31,6 +31,7 @@ describe('a derived upgrade', () => {
     ['takes `convert`', (_, convert) => ({ name: typeof convert })],
     ['reads the clock', () => ({ name: `${Date.now()}` })],
     ['creates the present date', () => ({ name: new Date().toISOString() })],
+    ['uses the locale', () => ({ name: (1).toLocaleString() })],
     ['uses random numbers', () => ({ name: randomUUID() })]
   ])('rebuilds only the collection whose converter %s', (_, up) => {
     const code = compileNotes(change(Old, New, { up: up as never, down }))
@@ -54,6 +55,15 @@ describe('a derived upgrade', () => {
       layout: { kept: ['users'], rebuilt: ['a', 'b', 'c', 'd'] },
       reversed: ['a', 'c', 'd']
     })
+  })
+
+  it('rebuilds a collection that loses a unique index, or gains a second computed default of the same name', () => {
+    const at = z.number().default(() => Date.now())
+    const stamped = (part: z.ZodType) => collection(text, z.object({ at, part }))
+    const unique = collection(text, Old, { indexes: { by: { fields: ['title'], unique: true } } })
+    const old = { a: unique, b: stamped(z.object({})) }
+    const code = compile(old, { a: collection(text, Old), b: stamped(z.object({ at })) }, [])
+    expect(code?.layout.rebuilt).toEqual(['a', 'b'])
   })
 
   it('needs no reverse transform for an added or a dropped collection', () => {
