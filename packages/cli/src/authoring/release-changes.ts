@@ -149,7 +149,7 @@ function describeConversionInPlace({ transform, back }: ClassUpgrade, module: Bu
     ...(converted.length === 0 ? [] : [`~ stored data: Instar converts ${formatNameList(converted)} in place`]),
     ...(rebuilt === '' ? [] : [`~ stored data: Instar rebuilds ${rebuilt}, so a rollback pauses calls`])
   ]
-  return lines.length > 0 ? lines : ['= stored data is not converted: the remaining collections stay as they are']
+  return lines.length > 0 ? lines : ['= stored data is not converted: no entry is rewritten']
 }
 
 function describeStoredData({ transform, back }: ClassUpgrade, module: BuiltClass): string {

@@ -386,7 +386,7 @@ const conversionPhaseTexts: Readonly<Record<ConversionStatus['phase'], string>> 
 
 function formatConversionLine({ version, collections, phase, share }: ConversionStatus): string {
   const done = `${Math.floor(100 * share)} % of the entries are stored in the new form`
-  return `convert  v${version}, ${collections.join(', ')}: ${done}; ${conversionPhaseTexts[phase]}`
+  return `convert  v${version}, ${collections.join(', ') || 'data outside collections'}: ${done}; ${conversionPhaseTexts[phase]}`
 }
 
 function formatSetAsideLine({ version, path, isComplete }: NonNullable<PeerStatus['setAside']>[number]): string {
