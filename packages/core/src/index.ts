@@ -551,6 +551,7 @@ export { countMatchingPrefix, takeFirst } from './roster/sorted-list.js'
 export {
   findCalledContractId,
   findContractIdAtVersion,
+  listVersionsAcceptingCalls,
   listVersionsWithContract,
   type ClassNameAndVersion
 } from './version-log/contract-ids.js'

@@ -150,7 +150,7 @@ describe('keep-out', () => {
     wait(simulation, 10 * minuteMs)
     expect(loaded).toEqual([])
     expect(buildRoutingTable(peer.state).entries[1]).toMatchObject({
-      state: 'halted',
+      state: 'notYet',
       cause: expect.stringContaining('keep') as string
     })
     say(peer, { keepOut: false })

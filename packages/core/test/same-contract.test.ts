@@ -140,6 +140,15 @@ describe('a quiet contract', () => {
     expect(peer.state.host.plan?.object.calls).toEqual([{ contractId: own, revision: 1 }, { contractId: other }])
   })
 
+  it('is served beyond its date, until the host has converted its stored calls', () => {
+    const retirement = { quietMs: 60 * minute, notAfter: '2026-01-01T00:01:00.000Z' }
+    const peer = start(createLogOfUpgrades(genesis, [twinUpgrade(2, { retirement })]))
+    peer.input({ fact: 'unconvertedCalls', revisions: [1] })
+    expect(lowestLater(peer)).toBe(1)
+    peer.input({ fact: 'unconvertedCalls', revisions: [] })
+    expect(lowestLater(peer)).toBe(2)
+  })
+
   it.each<[string, ClassUpgrade[], PeerAdmission]>([
     ['only a stranger calls it', [twinUpgrade(2)], strangerAdmission],
     [

@@ -34,7 +34,7 @@ export interface VersionRoute {
   readonly servedAs?: number
   /** The version that superseded this one. Set only if `state` is `superseded`. */
   readonly by?: number
-  /** Why the version is halted or retired. Callers get this text, so it must not quote the service's output. */
+  /** Why the version is halted, retired or not served yet. Callers get this text, so it must not quote the service's output. */
   readonly cause?: string
 }
 
@@ -109,8 +109,9 @@ export function buildRoutingTable(state: PeerState): RoutingTable {
         return { ...base, state: 'superseded', ...omitUndefined({ by }) }
       }
       if (version > state.running && phase === 'halted') {
-        const reason = findReasonNotToLoadCode(state, version) ?? state.halted.get(version)?.reason
-        return { ...base, state: 'halted', ...omitUndefined({ cause: reason }) }
+        const restriction = findReasonNotToLoadCode(state, version)
+        if (restriction !== undefined) return { ...base, state: 'notYet', cause: restriction }
+        return { ...base, state: 'halted', ...omitUndefined({ cause: state.halted.get(version)?.reason }) }
       }
       if (served === undefined || version > served[1])
         return { ...base, state: version < state.lowest ? 'retired' : 'notYet' }

@@ -268,6 +268,9 @@ function applyFact(context: StepContext, fact: CoreEvent): void {
       return
     case 'programUnready':
       return discardPassedProgramCheck(context)
+    case 'unconvertedCalls':
+      state.host.unconvertedRevisions = fact.revisions
+      return
     case 'timers':
       state.host.timerRevisions = fact.revisions
       return

@@ -48,6 +48,8 @@ export interface HostState extends CrashCounts {
    * host has started.
    */
   timerRevisions: readonly number[]
+  /** The old contracts whose timers, queued calls or dead letters the host has yet to convert. */
+  unconvertedRevisions?: readonly number[]
   /** The sequence number of the newest host plan. */
   lastPlan: number
   switching:

@@ -132,6 +132,8 @@ export type CoreEvent =
    * the list while it starts, and again after each change.
    */
   | { readonly fact: 'timers'; readonly revisions: readonly number[] }
+  /** The old contracts whose stored calls the host has yet to convert, identified in the same way (§9). */
+  | { readonly fact: 'unconvertedCalls'; readonly revisions: readonly number[] }
   /** This peer has just run a call at this version. */
   | { readonly fact: 'used'; readonly version: number }
   /** A bundle that was fully downloaded is now damaged or missing, and must be fetched again. */

@@ -1,3 +1,4 @@
+import { isExtension } from '../descriptor/descriptor.js'
 import { sourceVersionOf } from '../descriptor/source-versions.js'
 import {
   classAtVersion,
@@ -31,11 +32,37 @@ export function listVersionsWithContract(
   className: string,
   contractId: string | undefined
 ): readonly ClassNameAndVersion[] {
+  return memoise(log, `${className} ${contractId}`, () => searchVersions(log, className, contractId))
+}
+
+/**
+ * Like {@link listVersionsWithContract}, but then also lists the versions whose contract extends this one. They accept its calls as they are.
+ * Their results may have further fields, so use them only for timers and queued calls.
+ */
+export function listVersionsAcceptingCalls(
+  log: VersionLog,
+  className: string,
+  contractId: string | undefined
+): readonly ClassNameAndVersion[] {
+  return memoise(log, `+${className} ${contractId}`, () => {
+    const found = [...listVersionsWithContract(log, className, contractId)]
+    for (const { version, descriptor } of log)
+      for (const upgrade of descriptor.classes) {
+        const isSource = (each: ClassNameAndVersion): boolean =>
+          each.className === upgrade.oldClass && each.version === sourceVersionOf(upgrade, version)
+        if (!isExtension(upgrade) || !found.some(isSource)) continue
+        const id = findCalledContractId(log, { className: upgrade.newClass, version })
+        found.push(...listVersionsWithContract(log, upgrade.newClass, id).filter(each => !found.includes(each)))
+      }
+    return found
+  })
+}
+
+function memoise(log: VersionLog, key: string, search: () => readonly ClassNameAndVersion[]) {
   let known = versionsByLog.get(log)
   if (known === undefined) versionsByLog.set(log, (known = new Map<string, readonly ClassNameAndVersion[]>()))
-  const key = `${className} ${contractId}`
   let found = known.get(key)
-  if (found === undefined) known.set(key, (found = searchVersions(log, className, contractId)))
+  if (found === undefined) known.set(key, (found = search()))
   return found
 }
 

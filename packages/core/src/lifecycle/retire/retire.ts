@@ -42,7 +42,7 @@ import type { JournalEntry, SimulationFault } from '../../state/journal-entries.
  * - None of the object's timers needs the version.
  * - The version has been unused for long enough.
  *
- * After the retirement date in the descriptor, only the first condition applies.
+ * After the retirement date in the descriptor, only the first condition applies. In each case, the host first converts its stored calls.
  */
 export function retireVersions(context: StepContext): void {
   const { state } = context
@@ -56,7 +56,9 @@ export function retireVersions(context: StepContext): void {
     state.versions.set(version, progress)
     const status = computeRetirementStatus(state, version, context.now, listPathUpgrades(state))
     if (status.reason !== undefined) {
-      if (status.notAfterMs !== undefined) wakeAtWallClockTime(context, status.notAfterMs)
+      // Some waits outlast the date. Waking at a past time would keep the processor busy.
+      if (status.notAfterMs !== undefined && status.notAfterMs > context.now.wallMs)
+        wakeAtWallClockTime(context, status.notAfterMs)
       if (status.quietLeftMs !== undefined && status.quietLeftMs > 0)
         wakeAtMonotonicTime(context, context.now.monoMs + status.quietLeftMs)
       return
@@ -184,6 +186,8 @@ function computeRetirementStatus(
   }
   const trust = findTrustWait(state, state.running, now)
   if (trust !== undefined) return { ...known, reason: `it is still served: ${publicTextOf(trust.reason)}` }
+  if (!next.compatible && mayHaveUnconvertedCalls(state, version))
+    return { ...known, reason: 'the host first converts its timers, queued calls and dead letters' }
   if (notAfterMs !== undefined && now.wallMs >= notAfterMs) return { ...known, reason: undefined }
   if (behind.length > 0) {
     const peers = formatCount(behind.length, 'peer')
@@ -250,6 +254,12 @@ function findCallerBlocker(state: PeerState, version: number, now: Now): string 
 
 function withChannel(lineage: ClassLineage, channel: string | undefined): ClassLineage {
   return channel === undefined ? lineage : { ...lineage, channel }
+}
+
+/** The converters of a contract leave the host when it is retired. */
+function mayHaveUnconvertedCalls({ host, log, lineage }: PeerState, version: number): boolean {
+  const revision = lineage && classAtVersion(log, lineage, version).revision
+  return host.goal === undefined || host.unconvertedRevisions?.includes(revision ?? 0) === true
 }
 
 function findTimerBlocker({ host, log, lineage }: PeerState, version: number): string | undefined {
