@@ -16,6 +16,7 @@ import { createUpgradingError } from './code/call-errors.js'
 import { SerialCommandQueue } from './state/command-queue.js'
 import { RequestEnvironment } from './call/request-environment.js'
 import type { ServedVersionsConfig } from './code/served-version-registry.js'
+import { withContractFallback } from './code/call-conversion.js'
 import { ConfigResolver } from './code/config-resolver.js'
 import { resolveHostLimits } from './default-limits.js'
 import type {
@@ -63,6 +64,7 @@ import type { OutboxControl } from './outbox/queued-call.js'
 import type { TimerControl } from './timers/timers.js'
 import { planInPlaceSwitch } from './open/in-place-switch.js'
 import { listStatesToSetAside } from './state/set-aside.js'
+import { convertAnyVersionTimers } from './open/stored-calls.js'
 import { maintainsListedIndexes } from './open/reconcile-collections.js'
 
 /**
@@ -90,7 +92,8 @@ export class HostRuntime {
   #closed = false
 
   /** Creates the runtime of one host process for one plan. It does no I/O before `load` and `open`. */
-  constructor(init: HostRuntimeInit) {
+  constructor(given: HostRuntimeInit) {
+    const init = { ...given, outgoing: withContractFallback(given.outgoing, () => this.#code) }
     const limits = { ...resolveHostLimits(init.plan), ...init.limits }
     const deadlines = init.deadlines ?? new DeadlineScheduler(() => performance.now())
     this.#deadlines = deadlines
@@ -201,7 +204,7 @@ export class HostRuntime {
   async takeOver(next: HostPlan): Promise<InPlaceSwitchResult | undefined> {
     const serving = this.#openStateIfAccepting()
     if (serving === undefined || !listPlanModules(next).every(ref => this.#modules.has(ref))) return undefined
-    const { simulations, store, leftOvers, builds, sweeper } = serving
+    const { simulations, store, leftOvers, builds, sweeper, timers, storedCalls } = serving
     // Require a new process if this one can no longer write the state.
     if (store.broken) return undefined
     // A configuration change needs a new process, because modules may hold connections that were opened with the old configuration.
@@ -222,6 +225,7 @@ export class HostRuntime {
       const nextMeta = planInPlaceSwitch(next, simulations.meta, simulations.chain.building, this.#init.now())
       if (nextMeta === undefined || !maintainsListedIndexes(nextMeta, loaded)) return undefined
       const layer = new WriteLayer()
+      await convertAnyVersionTimers(timers.table, layer, loaded, simulations.code)
       putMetaRecord(layer, { className: next.className, meta: nextMeta })
       await store.commitDurably(layer)
       simulations.serve(toServedCodeAndMeta(next, loaded, nextMeta))
@@ -237,6 +241,8 @@ export class HostRuntime {
     builds.start()
     leftOvers.clean()
     sweeper.start()
+    timers.start()
+    storedCalls.start()
     return taken
   }
 
@@ -369,9 +375,9 @@ export class HostRuntime {
     return (await this.#openStateIfAccepting()?.sweeper.describe()) ?? []
   }
 
-  /** Resolves when no sweep is running. */
-  swept(): Promise<void> {
-    return this.#serving?.sweeper.settled ?? Promise.resolve()
+  /** Resolves when no sweep is running, and no stored call is being converted. */
+  async swept(): Promise<void> {
+    await Promise.all([this.#serving?.sweeper.settled, this.#serving?.storedCalls.settled])
   }
 
   /**
@@ -425,11 +431,11 @@ export class HostRuntime {
     this.#serving?.outbox.stop()
     const built = this.#serving?.builds.stop()
     const swept = this.#serving?.sweeper.suspend()
+    const converted = this.#serving?.storedCalls.stop()
     const cleaned = swept?.then(() => this.#serving?.leftOvers.stop())
     this.#calls.abortAll()
     await this.#calls.settled(this.#serving)
-    await built
-    await cleaned
+    await Promise.all([built, converted, cleaned])
     await this.#preparation?.finish()
     this.#deadlines.stop()
     this.#program.close()
@@ -504,12 +510,16 @@ export class HostRuntime {
       this.#backgroundWork,
       isPreparing
     )
-    const { builds, outbox, timers, leftOvers, sweeper } = this.#serving
+    const { store, builds, outbox, timers, leftOvers, sweeper, storedCalls } = this.#serving
     this.#checkOldClassCanRead(this.#serving, code)
     builds.start()
     if (this.#init.isCopy === true) return
+    const layer = new WriteLayer()
+    await convertAnyVersionTimers(timers.table, layer, code)
+    if (layer.entries.size > 0) await store.commitDurably(layer)
     outbox.start()
     timers.start()
+    storedCalls.start()
     this.#syncMembersTimer()
     leftOvers.clean()
     sweeper.start()

@@ -68,6 +68,11 @@ export interface HostRuntimeInit {
    * earliest timer.
    */
   readonly onTimers?: (revisions: readonly number[]) => void
+  /**
+   * Reports the old contracts whose timers, queued calls or dead letters the host has yet to convert. The peer must not retire those. Called
+   * during `open`, and after each conversion.
+   */
+  readonly onUnconvertedCalls?: (revisions: readonly number[]) => void
   /** Reports the `watchId` of each query whose result may have changed. An id can be reported even before the host has responded to that query. */
   readonly onStale?: (ids: readonly number[]) => void
   readonly limits?: Partial<HostRuntimeLimits>
@@ -150,6 +155,8 @@ export interface OutgoingCall {
   readonly version: number
   /** The id of the called contract. The peer sends the call to a version with this contract (R2). */
   readonly contractId?: string
+  /** Set if the host can try another contract. The peer then does not wait until the receiver serves this one. */
+  readonly hasFallback?: boolean
   readonly method: string
   readonly args: Uint8Array
   /**

@@ -4,6 +4,7 @@ import { ServedVersionRegistry, type ServedVersionsConfig } from './code/served-
 import type { HostRuntimeInit, HostRuntimeLimits, SimulationObjectFailure } from './host-types.js'
 import { ConversionSweeper } from './build/conversion-sweeper.js'
 import type { ConvertingDatabase } from './conversion/converting-database.js'
+import { StoredCallConverter } from './open/stored-calls.js'
 import { toStateWriteError } from './state/database.js'
 import { UnusedStateCleaner } from './state/unused-state-cleaner.js'
 import { Outbox } from './outbox/outbox.js'
@@ -17,6 +18,7 @@ import { WatchedQueryTracker } from './watch/watched-queries.js'
 export interface HostStateComponents extends HostComponents {
   readonly db: ConvertingDatabase
   readonly sweeper: ConversionSweeper
+  readonly storedCalls: StoredCallConverter
   readonly builds: TwinStateBuilder
   readonly leftOvers: UnusedStateCleaner
   readonly watched: WatchedQueryTracker
@@ -107,5 +109,6 @@ export async function createHostStateComponents(
   const outbox = await Outbox.load({ ...init, store, limits, deadlines, meta: () => simulations.meta })
   const sessions = await SessionTable.load(db, limits, meta.current)
   const timers = new TimerManager({ ...init, store, lane, meta: () => simulations.meta })
-  return { db, store, sessions, simulations, builds, outbox, timers, leftOvers, watched, sweeper }
+  const storedCalls = new StoredCallConverter({ ...init, simulations, outbox, timers })
+  return { db, store, sessions, simulations, builds, outbox, timers, leftOvers, watched, sweeper, storedCalls }
 }

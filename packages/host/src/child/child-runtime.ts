@@ -77,6 +77,7 @@ export function createHostRuntime(request: HostLoadRequest, hooks: RuntimeHooks,
     onUnreadable: cause => emit('unreadable', cause),
     onCallEnded: createCallTallier(tally => emit('callsEnded', tally)),
     onTimers: revisions => emit('timers', revisions),
+    onUnconvertedCalls: revisions => emit('unconvertedCalls', revisions),
     onStale: ids => emit('stale', ids),
     onBuilt: revision => emit('built', revision),
     onBuilding: progress => {

@@ -115,6 +115,8 @@ export interface HostEvents {
   callsEnded: OutgoingCallCounts
   /** The revisions (versions of the contract) that have pending timers; see `HostRuntimeInit.onTimers`. */
   timers: readonly number[]
+  /** See `HostRuntimeInit.onUnconvertedCalls`. */
+  unconvertedCalls: readonly number[]
   /** The code of a bundle has thrown an unexpected error. The frames in `stack` name the author's source files. */
   exception: { readonly bundle?: string | undefined; readonly message: string; readonly stack: readonly string[] }
   /** An uncaught error, without its stack. The process ends right after this event. */

@@ -30,7 +30,7 @@ import type { HostPidRegistry } from './host-record.js'
 /** The options that a `HostManager` and its host processes have in common. */
 export interface SharedHostInit extends Pick<
   HostRuntimeInit,
-  'stateDirectory' | 'network' | 'peer' | 'onBroken' | 'onTimers'
+  'stateDirectory' | 'network' | 'peer' | 'onBroken' | 'onTimers' | 'onUnconvertedCalls'
 > {
   /** Returns the absolute path of a verified module. If it throws an InstarError, the switch fails with that error. */
   readonly modulePath: (ref: CodeRef) => string | Promise<string>

@@ -88,6 +88,7 @@ export function buildHostProcessInit(
     onUnreadable: cause => init.onUnreadable?.(currentPlan(), cause),
     onCallsEnded: tally => init.health?.recordOutgoingCalls(currentPlan().plan, tally),
     onTimers: revisions => init.onTimers?.(revisions),
+    onUnconvertedCalls: revisions => init.onUnconvertedCalls?.(revisions),
     onBuilt: revision => init.onBuilt?.(currentPlan(), revision),
     log: log.child({ host: plan.plan }),
     ...omitUndefined({ openMs, watch, record, sandbox, config: init.config?.() })
@@ -111,6 +112,7 @@ function toOutgoingCall(header: CallHeader, body: Uint8Array, signal: AbortSigna
     args: body,
     ...omitUndefined({
       contractId,
+      hasFallback: header.hasFallback,
       traceparent,
       request: session === undefined ? undefined : { session, seq, doneBelow, isRepeat }
     })

@@ -439,6 +439,7 @@ export class HostProcess {
         callsEnded: tally => init.onCallsEnded?.(redact(tally)),
         stale: ids => init.onStale?.(Array.isArray(ids) ? ids : []),
         timers: revisions => init.onTimers?.(revisions),
+        unconvertedCalls: revisions => init.onUnconvertedCalls?.(revisions),
         exception: report => {
           init.onException?.(redact(report), this.#plan)
           child.maybeHint(redact(report))

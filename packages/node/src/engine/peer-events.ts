@@ -31,6 +31,8 @@ interface Events {
    * that form of the contract.
    */
   readonly timers: [revisions: readonly number[]]
+  /** The host process reports the old revisions whose stored calls it has yet to convert. */
+  readonly unconvertedCalls: [revisions: readonly number[]]
   /** The results of these watched queries may have changed. Each number identifies one execution of a query. */
   readonly stale: [runs: readonly number[] | 'all']
   readonly stage: [version: number | undefined, detail: SwitchStageDetail]

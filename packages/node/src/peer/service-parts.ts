@@ -161,6 +161,7 @@ function createHostProcessComponents(
     onUnreadable: ({ plan }, cause) =>
       input({ fact: 'unreadable', plan, cause: createFailureReason('unreadable', cause) }),
     onTimers: revisions => events.emit('timers', revisions),
+    onUnconvertedCalls: revisions => events.emit('unconvertedCalls', revisions),
     onStale: runs => events.emit('stale', runs),
     onBuilt: (plan, revision) => input({ fact: 'simulationBuilt', plan: plan.plan, revision }),
     dieAfterCommand: faults?.hostDiesAfterCommand
@@ -273,6 +274,7 @@ function createCallComponents(
     signal
   })
   events.on('timers', revisions => timers.onTimersReported(revisions))
+  events.on('unconvertedCalls', revisions => engine.input({ fact: 'unconvertedCalls', revisions }))
   const access = new CallerAuthenticator({
     trusted: () => trust.state(),
     verifyAdmission: announcer => admission.evaluateAdmission(announcer),

@@ -11,7 +11,7 @@ import { isUtf8 } from 'node:buffer'
  * - `u32 revision | u8 n, caller`
  * - `u48 watch id`
  * - `u8 hops | u8 n, trail`
- * - `u8 kind | u8 n, peer`
+ * - `u8 kind | u8 n, peer`, where the highest bit of `kind` is `hasFallback`
  * - `u8 n, traceparent`
  */
 export interface CallHeader {
@@ -42,6 +42,8 @@ export interface CallHeader {
   readonly peer?: string
   /** The kind of the method in the caller's contract. Present if and only if `peer` is present. */
   readonly kind?: CallKind
+  /** Set only with `peer`, if the host can make the call with another contract. */
+  readonly hasFallback?: boolean
   /** Number of peers that the call has passed through, at least 1. Absent if a client made the call. */
   readonly hops?: number
   /** The chain of methods that led to this call, for error messages; at most 200 bytes. See `appendHopToCallTrail` in the core. */
@@ -66,6 +68,7 @@ const flagWatch = 64
 /** Flags for the header fields that are allowed only between a peer process and its host process. */
 const flagsLocal = flagHost | flagOutgoing | flagWatch
 const flagsPublic = flagSession | flagHops | flagRepeat | flagTrace
+const kindHasFallback = 128
 const uint32Max = 0xffffffff
 const uint48Max = 2 ** 48 - 1
 const fixedBytes = 17
@@ -176,7 +179,7 @@ export function writeCallHeader(target: Buffer, start: number, header: CallHeade
     at = writeText(target, at + 1, trail, fields.trail)
   }
   if (peer !== undefined) {
-    target[at] = callKinds.indexOf(header.kind ?? 'command')
+    target[at] = callKinds.indexOf(header.kind ?? 'command') | (header.hasFallback === true ? kindHasFallback : 0)
     at = writeText(target, at + 1, peer, fields.peer)
   }
   if (header.traceparent !== undefined) {
@@ -252,11 +255,13 @@ export function decodeCallHeader(source: Uint8Array, isLocal: boolean): Verdict<
     at += 2 + (source[at + 1] as number)
   }
   if ((flags & flagOutgoing) !== 0) {
-    const kind = callKinds[source[at] ?? callKinds.length]
+    const byte = source[at] ?? callKinds.length
+    const kind = callKinds[byte & ~kindHasFallback]
     const peer = readText(source, at + 1, fields.peer)
     if (kind === undefined || peer === undefined) return malformed('destination cut short or not UTF-8')
     header.kind = kind
     header.peer = peer
+    if ((byte & kindHasFallback) !== 0) header.hasFallback = true
     at += 2 + (source[at + 1] as number)
   }
   if ((flags & flagTrace) !== 0) {

@@ -165,7 +165,7 @@ export function buildSimulationCode(
   }
   const config = code.config ?? upgrade.to.config
   const facade = { ...buildFacadeCode(serves, code, place), config, isExtension, className: className ?? serves.name }
-  if (model === 'direct') return facade
+  if (model === 'direct') return { ...facade, derivedMethods: upgrade.derivation?.methods }
   if (model === 'shadowed') return { ...facade, delegateShadows: collectShadowMethods(code, delegateContract) }
   if (model === 'twin') {
     const other = role === 'past' ? upgrade.future : upgrade.past
@@ -211,7 +211,8 @@ function deriveSimulation(
     model,
     interceptorRevision: undefined
   }
-  return buildFacadeCode(serves, deriveExtension(old, next)[role], place)
+  const { [role]: code, derivation } = deriveExtension(old, next)
+  return { ...buildFacadeCode(serves, code, place), derivedMethods: derivation.methods }
 }
 
 /** Pairs each contract in the code's `calls` option with the entry at the same position in the signed upgrade's list of calls. */

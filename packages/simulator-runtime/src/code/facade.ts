@@ -4,6 +4,7 @@ import type { Contract, MethodKind } from '../contract/contract.js'
 import type { GrpcDefinition } from '../contract/grpc.js'
 import type { HttpRoute } from '../contract/route-url.js'
 import type { ClassDefinition, Initialize, ReadEntry } from '../definition/define-class.js'
+import type { MethodPair } from '../definition/derive/methods.js'
 import { toKeySpacePrefix } from '../state/key-spaces.js'
 import type { ByteKey } from '../state/write-layer.js'
 import { mountCollections, type IndexSpaces, type MountedCollection } from '../collections/catalog.js'
@@ -27,6 +28,8 @@ export interface FacadeCode {
    * which receives only the calls to its own version.
    */
   readonly model: SimulationModel
+  /** The converters between this contract and its delegate's. Present only if this simulation object is derived. */
+  readonly derivedMethods?: readonly MethodPair[] | undefined
   readonly className: string
   readonly implementation: new (ctx: object) => object
   readonly methods: ReadonlyMap<string, FacadeMethod>

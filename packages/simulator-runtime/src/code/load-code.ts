@@ -13,7 +13,7 @@ import type { EntriesTransform } from '../definition/entries.js'
 import type { ReverseDefinition } from '../definition/reverse.js'
 import type { Mapping } from '../definition/twin.js'
 import type { DerivedUpgradeMetadata } from '../definition/derive/derive.js'
-import type { NewToOldCallConverter } from '../definition/derive/methods.js'
+import type { CallConverter } from '../definition/derive/methods.js'
 import type { FacadeCode } from './facade.js'
 import {
   addRoutesFromNextUpgrade,
@@ -28,6 +28,7 @@ import {
 } from './facade-code.js'
 import { findDiskOrSystemError } from '../state/database.js'
 import { compileCollections, type CollectionTypes } from '../collections/collection-type.js'
+import type { Contract } from '../contract/contract.js'
 import { compileInPlaceCode, type InPlaceCode } from '../conversion/layout.js'
 import type { OldAndNew } from '../definition/derive/link.js'
 
@@ -55,7 +56,9 @@ export interface LoadedCode {
 }
 
 type ReverseCode = Omit<ReverseDefinition, 'loses'> & {
-  readonly toOldCall: NewToOldCallConverter | undefined
+  readonly toOldCall: CallConverter | undefined
+  /** The contract of the version that is rolled back. */
+  readonly contract: Contract
   readonly collections: OldAndNew<CollectionTypes>
   readonly inPlace: InPlaceCode | undefined
 }
@@ -254,6 +257,7 @@ function buildReverseCode(definition: BundleDefinition): ReverseCode {
   return {
     ...requireReverseTransform(definition),
     toOldCall: requireUpgradeDefinition(definition).derivation?.toOldCall,
+    contract: requireUpgradeDefinition(definition).to.contract,
     collections: compileBothCollections(definition),
     inPlace: compileInPlaceCode(requireUpgradeDefinition(definition))
   }

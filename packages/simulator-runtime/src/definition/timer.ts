@@ -10,8 +10,8 @@ export interface TimerOptions {
   /** Repeats the command at this interval (at least 100 ms). After several missed runs, the command runs only once to catch up. */
   readonly everyMs?: number
   /**
-   * If true, the timer calls whichever version the peer runs when the timer fires. Every version must then have the command, with the same
-   * arguments. By default, the timer calls the contract that was passed to `ctx.setTimer`.
+   * If true, the timer calls whichever version the peer runs when the timer fires, also after an upgrade that is written by hand. That needs
+   * the same method with the same types, or a derived conversion. Otherwise the timer keeps calling its contract, as it does by default.
    */
   readonly anyVersion?: boolean
 }

@@ -17,7 +17,7 @@ import {
   toKeySpacePrefix
 } from '../state/key-spaces.js'
 import { type InPlaceChange, type NewKeySpaces, planStateVersionChanges, type StateVersionChange } from './changes.js'
-import { convertPendingCallsAfterRollback } from './pending-calls.js'
+import { convertStoredCallsForChange } from './stored-calls.js'
 import {
   addInitialStatesToLayer,
   createInitialMetaRecord,
@@ -74,7 +74,7 @@ export async function applyHostPlanToState(init: ApplyHostPlanInit): Promise<Sta
     try {
       if (change.inPlace !== undefined) await changeStateInPlace(init, change, change.inPlace)
       else if (change.made !== undefined) await buildChangedState(init, change, change.made, stored.meta)
-      await convertPendingCallsAfterRollback(init, init.code, change)
+      await convertStoredCallsForChange(init, init.code, change)
       const catalogs = to === init.plan.object.version ? await prepareCollectionsForChange(init, change) : {}
       stored = await change.record(catalogs)
       const { step } = change

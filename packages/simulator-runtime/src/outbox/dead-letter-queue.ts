@@ -6,6 +6,7 @@ import {
   deadLetterKeyRange,
   decodeDeadLetter,
   putDeadLetter,
+  replaceDeadLetterCall,
   toDeadLetterKeys,
   wasCallDeclinedOrRemoved,
   type DeadLetter,
@@ -13,7 +14,7 @@ import {
 } from './dead-letter.js'
 import type { QueuedCallListOptions, QueuedCallSelection } from './queued-call.js'
 import { createOutboxStoppedError } from './pending-removals.js'
-import { decodeOutboxCall, type StoredOutboxCall } from './outbox-call.js'
+import { decodeOutboxCall, type OutboxCallConverter, type StoredOutboxCall } from './outbox-call.js'
 
 /** Selects dead letters by their ids, by their receiver, or all of them. */
 export type DeadLetterSelection = QueuedCallSelection | { readonly all: true }
@@ -166,14 +167,36 @@ export class DeadLetterQueue implements DeadLetterControl {
     return dropped
   }
 
+  get isEmpty(): boolean {
+    return this.#size === 0
+  }
+
+  /** Replaces the calls of the dead letters, one at a time. @throws InstarError Stopped */
+  async convertCalls(convert: OutboxCallConverter): Promise<void> {
+    for (const stored of this.#select({ all: true })) {
+      const send = this.#readCall(stored.letter)
+      const converted = send && (await convert(send))
+      // An operator may have retried or dropped it meanwhile.
+      if (converted === undefined || !this.#setOf(stored).has(stored)) continue
+      const layer = new WriteLayer()
+      this.#delete(stored, layer)
+      this.#track(replaceDeadLetterCall(layer, stored, converted))
+      if (!(await this.#init.store.tryCommit(layer))) throw createOutboxStoppedError()
+    }
+  }
+
+  #readCall({ id }: DeadLetter): StoredOutboxCall | undefined {
+    const record = this.#init.store.read(toDeadLetterKeys(id).call)
+    return record && decodeOutboxCall(record)
+  }
+
   /** Queues a dead letter again if that is allowed. Returns the callback from `requeue`, or the reason why the dead letter is skipped. */
   #maybeRequeue(letter: DeadLetter, { target, evenIfRun = false }: DeadLetterRetryRequest, layer: WriteLayer) {
     const { id, mayHaveRun } = letter
     // Retry a removed or declined call only if the request names its id, because a bulk retry could do harm. The operator may already have
     // done a removed call's work by hand. A call that the receiver declined long ago could unexpectedly succeed today.
     if (wasCallDeclinedOrRemoved(letter) && !('ids' in target)) return 'deliberate'
-    const record = this.#init.store.read(toDeadLetterKeys(id).call)
-    const send = record && decodeOutboxCall(record)
+    const send = this.#readCall(letter)
     if (send === undefined) return 'unreadable'
     if (mayHaveRun && !evenIfRun) return 'mayHaveRun'
     return this.#init.requeue({ ...send, mayHaveRun }, id, layer) ?? 'noRoom'

@@ -1,9 +1,17 @@
 import { omitUndefined } from '@instar/core'
 import { decodeRecordFields, encodeValue } from '../codec/codec.js'
-import type { ByteKey, WriteLayer } from '../state/write-layer.js'
+import type { StateDatabase } from '../state/database.js'
+import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
+import { byteKeyToBuffer, type ByteKey, type WriteLayer } from '../state/write-layer.js'
 import { toPrefixKeyRange } from '../state/view.js'
 import { computeQueuedCallId, toQueuedCall, type OutboxEntry, type QueuedCall } from './queued-call.js'
-import { toOutboxPosition } from './outbox-call.js'
+import {
+  decodeOutboxCall,
+  encodeOutboxCall,
+  toOutboxPosition,
+  type OutboxCallConverter,
+  type StoredOutboxCall
+} from './outbox-call.js'
 
 /** The reasons why the outbox stops trying to deliver a call. docs/operating/service.md explains each. */
 const deadLetterCauses = ['error', 'expired', 'unknownOutcome', 'unreadable', 'declined', 'removed'] as const
@@ -72,6 +80,34 @@ export function putDeadLetter(layer: WriteLayer, stored: StoredDeadLetter, call:
   const keys = toDeadLetterKeys(stored.letter.id)
   layer.entries.set(keys.about, encodeDeadLetter(stored))
   layer.entries.set(keys.call, call)
+}
+
+/** Adds a dead letter with a converted call to a batch. Returns its new metadata. */
+export function replaceDeadLetterCall(
+  layer: WriteLayer,
+  stored: StoredDeadLetter,
+  send: StoredOutboxCall
+): StoredDeadLetter {
+  const { className, version, method } = send
+  const call = encodeOutboxCall(send)
+  const replaced = { ...stored, letter: { ...stored.letter, className, version, method }, bytes: call.byteLength }
+  putDeadLetter(layer, replaced, call)
+  return replaced
+}
+
+/** Adds the writes that convert the dead letters of a database that no outbox has open. */
+export async function convertDeadLetters(
+  db: StateDatabase,
+  convert: OutboxCallConverter,
+  layer: WriteLayer
+): Promise<void> {
+  for await (const part of iterateEntryChunks(iterateStoredEntries(db, deadLetterKeyRange)))
+    for (const stored of part.flatMap(([, value]) => decodeDeadLetter(value) ?? [])) {
+      const record = db.getSync(byteKeyToBuffer(toDeadLetterKeys(stored.letter.id).call))
+      const send = record && decodeOutboxCall(record)
+      const converted = send && (await convert(send))
+      if (converted !== undefined) replaceDeadLetterCall(layer, stored, converted)
+    }
 }
 
 const format = 1

@@ -41,6 +41,17 @@ export interface StoredOutboxCall extends OutboxCall {
   readonly mayHaveRun?: boolean
 }
 
+/** Returns a call in another contract, or `undefined` to leave it as it is. */
+export type OutboxCallConverter = (send: StoredOutboxCall) => Promise<StoredOutboxCall | undefined>
+
+/**
+ * False if a call that has a sequence number would get another method. The call may have run, and the receiver would not recognise it as a
+ * retry (§12).
+ */
+export function mayReplaceQueuedCall(send: StoredOutboxCall, converted: StoredOutboxCall): boolean {
+  return send.session === '' || converted.method === send.method
+}
+
 /** The placeholder values of a call that has no session and no sequence number. Such a call has certainly not run. */
 export const unassignedSessionFields = { session: '', seq: 0 } as const
 

@@ -23,11 +23,13 @@ import { createOutboxStoppedError } from './pending-removals.js'
 import {
   decodeOutboxCall,
   encodeOutboxCall,
+  mayReplaceQueuedCall,
   outboxKeyRange,
   toOutboxKey,
   toOutboxPosition,
   unassignedSessionFields,
   type OutboxCall,
+  type OutboxCallConverter,
   type StoredOutboxCall
 } from './outbox-call.js'
 
@@ -154,6 +156,33 @@ export class Outbox implements OutboxControl {
     // If a write has failed, the outbox has stopped and the calls may still be stored. So do not report them as removed.
     if (this.#stopping.signal.aborted) throw createOutboxStoppedError()
     return removed.flat().map(toQueuedCall)
+  }
+
+  /** Whether a queued call has this contract, or a dead letter may have it. */
+  hasContract(contractId: string | undefined): boolean {
+    return !this.deadLetters.isEmpty || this.#listEntries().some(each => each.send.contractId === contractId)
+  }
+
+  /** Replaces queued calls and dead letters with converted ones. They keep their places. @throws InstarError Stopped */
+  async convertCalls(convert: OutboxCallConverter): Promise<void> {
+    // A call can move between the two queues meanwhile.
+    await this.deadLetters.convertCalls(convert)
+    for (const entry of this.#listEntries()) {
+      const converted = await convert(entry.send)
+      // Keep the sequence number that the call has now.
+      const send = converted && { ...converted, session: entry.send.session, seq: entry.send.seq }
+      const isQueued = entry.committed && this.#init.store.read(entry.key) !== undefined
+      if (send === undefined || !isQueued || !mayReplaceQueuedCall(entry.send, send)) continue
+      entry.send = send
+      const layer = new WriteLayer()
+      layer.entries.set(entry.key, encodeOutboxCall(send))
+      if (!(await this.#init.store.tryCommit(layer))) throw createOutboxStoppedError()
+    }
+    await this.deadLetters.convertCalls(convert)
+  }
+
+  #listEntries(): OutboxEntry[] {
+    return [...this.#receivers.values()].flatMap(each => each.calls)
   }
 
   /** Starts to send the calls that an earlier host process has left in the outbox. */

@@ -258,8 +258,8 @@ export class PerReceiverSendQueue {
         if (!isNumbered) break
         waiting.renumbered++
         // Open a new session for the next attempt, because the receiver may have lost the current one. But keep the session after a
-        // `Disallowed` error. Such a call can be retried for days, and would otherwise open a new session at each attempt.
-        if (waiting.lastError !== 'Disallowed') this.#session = undefined
+        // `Disallowed` or `NotYet` error. Such a call can be retried for days, and would otherwise open a new session at each attempt.
+        if (!isUnserved) this.#session = undefined
         await this.#clearSequenceNumber(waiting)
         break
       case 'retryOnce':

@@ -49,6 +49,7 @@ export class StagedTimers {
     const revision = anyVersion
       ? runningRevisionPlaceholder
       : resolveCalledContract(facade, contract, 'ctx.setTimer').revision
+    const otherRevision = anyVersion ? findOtherRevision(facade, contract) : undefined
     if (revision === undefined)
       throw createOutOfContractError(
         facade,
@@ -66,7 +67,8 @@ export class StagedTimers {
     for (const [method, { kind, input }] of Object.entries(contract.methods)) {
       if (kind === 'query') continue
       stub[method] = (...args) => {
-        const call = { revision, method, args: encodeTimerArguments(facade, method, input, args) }
+        const called = args.length === 0 ? revision : (otherRevision ?? revision)
+        const call = { revision: called, method, args: encodeTimerArguments(facade, method, input, args) }
         this.#stage(facade, [name, { name, ...call, ...times, caller: this.#caller, attempts: 0 }])
       }
     }
@@ -125,6 +127,17 @@ export class StagedTimers {
     this.#access.write(key, Buffer.alloc(0))
     this.#changes.set(key, change)
   }
+}
+
+/**
+ * Returns the revision of a contract that is not the running object's. Its arguments must pass through a simulation object, also with
+ * `anyVersion`. The class of a twin is exempt, because it sets the same timers as it would as the running object.
+ */
+function findOtherRevision(facade: Facade, contract: Contract): number | undefined {
+  let object = facade
+  while (object.delegate !== undefined) object = object.delegate
+  const revision = facade.calls.get(contract)?.revision
+  return facade.model === 'twin' || revision === object.revision ? undefined : revision
 }
 
 function validateTimerOptions(name: unknown, { afterMs, atMs, everyMs }: TimerOptions): string | undefined {

@@ -5,11 +5,21 @@ import { iterateEntryChunks } from '../state/merged-entries.js'
 import { CommandStateAccess } from '../state/request-access.js'
 import type { StateStore } from '../state/store.js'
 import { toPrefixKeyRange } from '../state/view.js'
-import { decodeTimer, encodeTimer, isTimerFailingRepeatedly, type StoredTimer } from './timer.js'
+import {
+  decodeTimer,
+  encodeTimer,
+  isTimerFailingRepeatedly,
+  membersChangedTimerName,
+  runningRevisionPlaceholder,
+  withConvertedCall,
+  type StoredTimer
+} from './timer.js'
 
 interface TimerSummary {
   /** The number of timers per contract version. Versions without timers are omitted. */
   readonly counts: Readonly<Record<string, number>>
+  /** The contract of the arguments of the timers with `anyVersion`. If absent, it is the contract of the `meta` record. */
+  readonly anyVersionRevision?: number | undefined
   /** The latest system time at which a timer was written. */
   readonly clockMs: number
   /** The method name and the hash of the member list for which the `onMembersChanged` timer was last set. */
@@ -17,6 +27,8 @@ interface TimerSummary {
   /** The names of some timers that keep failing. Instar 0.4.0 does not update this list, so readers must check that each timer is still failing. */
   readonly failing?: readonly string[] | undefined
 }
+
+type TimerCall = Pick<StoredTimer, 'method' | 'args'>
 
 const summaryKey = 't!summary'
 const failingNamesMax = 10
@@ -87,6 +99,36 @@ export class TimerTable {
     const original = bytes && decodeTimer(bytes)
     if (original?.dueMs === dueMs)
       layer.entries.set(undoKey, encodeTimer({ ...original, sent: [...(original.sent ?? []), ...hashes] }))
+  }
+
+  /** Before an upgrade, notes which contract the timers with `anyVersion` have. */
+  recordAnyVersionRevision(layer: WriteLayer): void {
+    const summary = this.summary(layer)
+    if (summary.counts[runningRevisionPlaceholder] !== undefined && summary.anyVersionRevision === undefined)
+      this.putSummary(layer, { ...summary, anyVersionRevision: this.#meta().revision })
+  }
+
+  /**
+   * Adds the writes that convert the timers with `anyVersion` to a contract, unless they have it already. A timer that cannot be converted
+   * becomes an ordinary timer of its own contract.
+   */
+  async convertAnyVersion(
+    layer: WriteLayer,
+    revision: number,
+    createConverter: (from: number) => (call: TimerCall) => Promise<TimerCall | undefined>
+  ): Promise<void> {
+    const { counts, anyVersionRevision: from = this.#meta().revision } = this.summary(layer)
+    if (from === revision) return
+    if (counts[runningRevisionPlaceholder] !== undefined) {
+      const convert = createConverter(from)
+      for await (const timer of this.queue(runningRevisionPlaceholder)) {
+        // The host sets this timer again if its method changes.
+        const call = timer.name === membersChangedTimerName ? timer : await convert(timer)
+        if (call?.method === timer.method && Buffer.compare(call.args, timer.args) === 0) continue
+        this.put(layer, timer.name, withConvertedCall(timer, call ?? timer, call ? timer.revision : from))
+      }
+    } else if (this.summary(layer).anyVersionRevision === undefined) return
+    this.putSummary(layer, { ...this.summary(layer), anyVersionRevision: revision })
   }
 
   putSummary(layer: WriteLayer, summary: TimerSummary): void {

@@ -63,6 +63,18 @@ export function scheduleTimerRetry(timer: StoredTimer, nowMs: number): StoredTim
   return { ...timer, attempts, nextMs: nowMs + computeBackoffMs(retryBackoff, attempts), writtenMs: nowMs }
 }
 
+/**
+ * Returns a timer that makes a converted call. It has no attempts, so a run that the peer has already begun with the old method is refused,
+ * and does not get the new arguments.
+ */
+export function withConvertedCall(
+  timer: StoredTimer,
+  { method, args }: Pick<StoredTimer, 'method' | 'args'>,
+  revision: number
+): StoredTimer {
+  return { ...timer, method, args, revision, attempts: 0, nextMs: timer.dueMs }
+}
+
 /** Returns the timer after its command has run, or undefined if it does not recur. Missed runs are skipped. */
 export function scheduleNextTimerRun(timer: StoredTimer, nowMs: number): StoredTimer | undefined {
   const { everyMs } = timer

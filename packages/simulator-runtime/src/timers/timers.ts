@@ -70,7 +70,7 @@ const clockToleranceMs = 60_000
 /** Manages the timers of one object. Timers change only inside a command or between two commands, so changes never overlap. */
 export class TimerManager implements TimerControl {
   readonly #init: TimerManagerInit
-  readonly #table: TimerTable
+  readonly table: TimerTable
   /** The time by which the peer will poll for due timers again, at the latest. */
   #nextMs = Infinity
   #reported: readonly number[] = []
@@ -82,18 +82,18 @@ export class TimerManager implements TimerControl {
 
   constructor(init: TimerManagerInit) {
     this.#init = init
-    this.#table = new TimerTable(init.store, init.meta)
-    this.#members = this.#table.summary().members
+    this.table = new TimerTable(init.store, init.meta)
+    this.#members = this.table.summary().members
   }
 
   get count(): number {
-    return Object.values(this.#table.summary().counts).reduce((sum, each) => sum + each, 0)
+    return Object.values(this.table.summary().counts).reduce((sum, each) => sum + each, 0)
   }
 
   get failing(): readonly TimerInfo[] {
-    const { failing = [] } = this.#table.summary()
+    const { failing = [] } = this.table.summary()
     return failing
-      .map(name => this.#table.get(name))
+      .map(name => this.table.get(name))
       .filter(isTimerFailingRepeatedly)
       .map(toInfo)
   }
@@ -103,9 +103,35 @@ export class TimerManager implements TimerControl {
     this.#report(this.#revisions())
   }
 
+  hasRevision(revision: number): boolean {
+    return this.#revisions().includes(revision)
+  }
+
+  /** Replaces the timers of a contract with converted ones, in small batches between commands. `undefined` leaves a timer as it is. */
+  async convert(
+    revision: number,
+    signal: AbortSignal,
+    convert: (timer: StoredTimer) => Promise<StoredTimer | undefined>
+  ): Promise<void> {
+    const convertBatch = (names: readonly string[]) =>
+      this.#change(async layer => {
+        for (const name of names) {
+          const timer = this.table.get(name)
+          const converted = timer?.revision === revision ? await convert(timer) : undefined
+          if (converted !== undefined) this.put(layer, name, converted)
+        }
+      })
+    const names: string[] = []
+    for await (const { name } of this.table.queue(revision)) {
+      if (signal.aborted) return
+      if (names.push(name) === dueTimersPerPollMax) await convertBatch(names.splice(0))
+    }
+    await convertBatch(names)
+  }
+
   /** Adds the writes that set or remove a timer to the batch of a command. */
   put(layer: WriteLayer, name: string, timer: StoredTimer | undefined): void {
-    this.#table.put(layer, name, timer)
+    this.table.put(layer, name, timer)
     if (timer === undefined || (timer.nextMs >= this.#nextMs && this.#reported.includes(timer.revision))) return
     this.#nextMs = Math.min(this.#nextMs, timer.nextMs)
     this.#report([...new Set([...this.#reported, timer.revision])])
@@ -116,14 +142,14 @@ export class TimerManager implements TimerControl {
    * @throws CallError Failed if a command has since replaced or cleared the timer
    */
   requireTakenTimer(name: string): StoredTimer {
-    const timer = this.#table.get(name)
+    const timer = this.table.get(name)
     if (timer === undefined || timer.attempts === 0) throw createTimerGoneError()
     return timer
   }
 
   /** Returns whether the stored timer is unchanged since `requireTakenTimer` returned it. */
   isUnchanged({ name, attempts, nextMs }: StoredTimer): boolean {
-    const stored = this.#table.get(name)
+    const stored = this.table.get(name)
     return stored?.attempts === attempts && stored.nextMs === nextMs
   }
 
@@ -164,7 +190,7 @@ export class TimerManager implements TimerControl {
       }
       const times = { dueMs: nowMs, nextMs: nowMs, writtenMs: nowMs, everyMs: 0, isDate: false, attempts: 0 }
       this.put(layer, membersChangedTimerName, watched && { ...call, ...times, method: watched.method })
-      this.#table.putSummary(layer, { ...this.#table.summary(layer), members })
+      this.table.putSummary(layer, { ...this.table.summary(layer), members })
     })
   }
 
@@ -178,14 +204,14 @@ export class TimerManager implements TimerControl {
     // Record only the calls to other peers as sent. A rollback undoes the object's calls to itself, even delivered ones. So if the timer
     // runs again after a rollback, it must send those calls again.
     const toOthers = sends.filter(({ peer }) => peer !== this.#init.peer)
-    if (toOthers.length > 0) this.#table.markSent(layer, timer, toOthers.map(hashOutboxCall))
+    if (toOthers.length > 0) this.table.markSent(layer, timer, toOthers.map(hashOutboxCall))
     return sends
   }
 
   async takeDue(revisions: readonly number[], running: readonly string[] = []): Promise<DueTimers> {
     return this.#change(async layer => {
       const nowMs = this.#init.now()
-      if (this.#table.summary().clockMs > nowMs + clockToleranceMs) {
+      if (this.table.summary().clockMs > nowMs + clockToleranceMs) {
         await this.#correctForClockJump(layer, nowMs)
         return { due: [], nextMs: nowMs }
       }
@@ -195,7 +221,7 @@ export class TimerManager implements TimerControl {
         running
       )
       const due = next.filter(each => each.nextMs <= nowMs).map(each => scheduleTimerRetry(each, nowMs))
-      for (const timer of due) this.#table.put(layer, timer.name, timer)
+      for (const timer of due) this.table.put(layer, timer.name, timer)
       this.#nextMs = next[0]?.nextMs ?? Infinity
       return { due: due.map(toInfo), nextMs: this.#nextMs }
     })
@@ -209,10 +235,10 @@ export class TimerManager implements TimerControl {
     return this.#change(async layer => {
       let count = 0
       for await (const timer of 'name' in selection
-        ? [this.#table.get(selection.name)]
-        : this.#table.queue(selection.revision)) {
+        ? [this.table.get(selection.name)]
+        : this.table.queue(selection.revision)) {
         if (timer === undefined) continue
-        this.#table.put(layer, timer.name, undefined)
+        this.table.put(layer, timer.name, undefined)
         count++
       }
       return count
@@ -222,9 +248,9 @@ export class TimerManager implements TimerControl {
   /** Reschedules timers after the clock is set back. Otherwise a clock that was briefly a year ahead would stop recurring timers for a year. */
   async #correctForClockJump(layer: WriteLayer, nowMs: number): Promise<void> {
     for (const revision of this.#revisions())
-      for await (const timer of this.#table.queue(revision))
-        if (timer.writtenMs > nowMs) this.#table.put(layer, timer.name, correctTimerForClockJump(timer, nowMs))
-    this.#table.putSummary(layer, { ...this.#table.summary(layer), clockMs: nowMs })
+      for await (const timer of this.table.queue(revision))
+        if (timer.writtenMs > nowMs) this.table.put(layer, timer.name, correctTimerForClockJump(timer, nowMs))
+    this.table.putSummary(layer, { ...this.table.summary(layer), clockMs: nowMs })
   }
 
   async #findEarliest(
@@ -235,14 +261,14 @@ export class TimerManager implements TimerControl {
     const found: StoredTimer[] = []
     for (const revision of revisions) {
       const enough = found.length + countMax
-      for await (const timer of this.#table.queue(revision))
+      for await (const timer of this.table.queue(revision))
         if (!skipped.includes(timer.name) && found.push(timer) === enough) break
     }
     return found.sort((a, b) => a.nextMs - b.nextMs).slice(0, countMax)
   }
 
   #revisions(): number[] {
-    return Object.keys(this.#table.summary().counts).map(Number)
+    return Object.keys(this.table.summary().counts).map(Number)
   }
 
   /** Like `#change`, but ignores a failed write. The store reports the failure, and the next host process repeats the change. */

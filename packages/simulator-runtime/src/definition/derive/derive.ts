@@ -30,12 +30,12 @@ import { createArgumentComparison, describeDeclaredLosses } from './losses.js'
 import {
   collectArgumentValidators,
   createLookupGuard,
-  createNewToOldCallConverter,
+  createCallConverter,
   deriveSimulationObject,
   pairContractMethods,
   type DerivedMethodOptions,
   type MethodPair,
-  type NewToOldCallConverter
+  type CallConverter
 } from './methods.js'
 import { assertValidChanges, assertValidCollectionChanges, assertValidDeriveOptions } from './options.js'
 import { isProvablyReversible } from './reversible.js'
@@ -77,7 +77,7 @@ export {
 export interface DerivedUpgradeMetadata {
   /** The methods that both versions have. A method is left out if the author has written both its past and its future simulation by hand. */
   readonly methods: readonly MethodPair[]
-  readonly toOldCall: NewToOldCallConverter
+  readonly toOldCall: CallConverter
   /** Set if the author converts the state with a hand-written transform, instead of a derived one. */
   readonly hasOwnTransform?: true
   /** The names listed in the upgrade's `stored` option. */
@@ -210,7 +210,7 @@ function deriveSimulations(
     deriveSimulationObject(role, methods, inputs, { ...options, convert: converters.convert, assertLookup })
   const derivation = {
     methods,
-    toOldCall: createNewToOldCallConverter(methods, inputs),
+    toOldCall: createCallConverter('future', methods, inputs),
     stored: [],
     findStored: () => undefined,
     convertWithLookups,

@@ -43,6 +43,7 @@ export interface DerivedMethodOptions extends Partial<Record<Role, MethodsByHand
  * and the new type, or the converters that were compiled from such a pair.
  */
 export interface MethodPair<T = ConverterPair> extends OldAndNew<string> {
+  /** A bundle of Instar 0.5.0 lacks the comparison. */
   readonly args: T extends ConverterPair ? T & ArgumentComparison : T
   readonly result: T
   readonly byHand: Readonly<Record<Role, boolean>>
@@ -182,26 +183,25 @@ export function createLookupGuard(old: Contract, methods: readonly MethodPair[])
   }
 }
 
-/** Converts a call of the new contract to the old one. It returns `undefined` or throws if the old contract cannot express the call. */
-export type NewToOldCallConverter = (
-  method: string,
-  args: unknown
-) => Promise<{ method: string; args: Arguments } | undefined>
+/** Converts a call to another contract. It returns `undefined` or throws if that contract cannot express the call. */
+export type CallConverter = (method: string, args: unknown) => Promise<{ method: string; args: Arguments } | undefined>
 
-/** Returns the function with which a rollback converts pending timers and queued calls to the old contract. */
-export function createNewToOldCallConverter(
+/** Returns the function that converts a call as the past or the future simulation object would, but without running it. */
+export function createCallConverter(
+  role: Role,
   methods: readonly MethodPair[],
   inputs: OldAndNew<Inputs>
-): NewToOldCallConverter {
+): CallConverter {
+  const { served, delegate } = roles[role]
   return async (method, args) => {
-    const pair = methods.find(each => each.new === method && !each.byHand.future)
-    const valid = await inputs.new.get(method)?.validate(args)
+    const pair = methods.find(each => each[served] === method && !each.byHand[role])
+    const valid = await inputs[served].get(method)?.validate(args)
     if (pair === undefined || valid === undefined || valid.issues !== undefined) return undefined
     const refuseLookup = (query: string): never => {
       throw new Disallowed(`a waiting call cannot look up ${query}`)
     }
-    const convertArguments = createArgumentConverter('future', pair, inputs)
-    return { method: pair.old, args: await convertArguments(valid.value as Arguments, refuseLookup) }
+    const convertArguments = createArgumentConverter(role, pair, inputs)
+    return { method: pair[delegate], args: await convertArguments(valid.value as Arguments, refuseLookup) }
   }
 }
 
@@ -213,12 +213,14 @@ function createArgumentConverter(role: Role, pair: MethodPair, inputs: OldAndNew
   const { served, delegate, inward, outward } = roles[role]
   const [own, other] = [served, delegate].map(side => inputs[side].get(pair[side])) as [Validator, Validator]
 
+  const { findLoss = findPathOfLostArrayItem } = pair.args as Partial<ArgumentComparison>
+
   // Compares the arguments with the result of converting them and back. A lost value is always a difference. An added value is a difference
   // only if the caller uses the new version. For a caller of the old version, added values are fine, because the upgrade adds the same
   // values to old stored entries.
   const findDifference = (args: Arguments, returned: Arguments): string | undefined =>
     role === 'past'
-      ? pair.args.findLoss(args, returned)
+      ? findLoss(args, returned)
       : (findPathOfLostArrayItem(args, returned) ?? findPathOfLostArrayItem(returned, args))
 
   function assertRoundTrip(args: Arguments, returned: Arguments): MaybePromise<void> {

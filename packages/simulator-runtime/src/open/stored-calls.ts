@@ -1,0 +1,202 @@
+// Timers, queued calls and dead letters are *stored calls*. Each records its contract, and is converted like stored data (§9):
+//
+// - A rollback converts the calls of the undone contract, because peers may never serve that contract again.
+// - After the commit of an upgrade, the host converts the calls of older contracts in the background. Until then, the past simulation
+//   objects run them. The peer does not retire a contract before that.
+// - The timers with `anyVersion` call the running object, so the switch itself converts them.
+//
+// A call that another contract cannot express keeps its own. The status reports it if it cannot run.
+
+import { messageOf } from '@instar/core'
+import {
+  createUnchangedCallConverter,
+  findFacadeCode,
+  listContractSteps,
+  tryToConvertCall,
+  type ContractStep,
+  type EncodedCall
+} from '../code/call-conversion.js'
+import type { FacadeCode } from '../code/facade.js'
+import type { LoadedCode } from '../code/load-code.js'
+import type { ServedVersionRegistry } from '../code/served-version-registry.js'
+import type { CallConverter } from '../definition/derive/methods.js'
+import type { HostRuntimeInit } from '../host-types.js'
+import { convertDeadLetters } from '../outbox/dead-letter.js'
+import {
+  decodeOutboxCall,
+  encodeOutboxCall,
+  mayReplaceQueuedCall,
+  outboxKeyRange,
+  type OutboxCallConverter,
+  type StoredOutboxCall
+} from '../outbox/outbox-call.js'
+import type { Outbox } from '../outbox/outbox.js'
+import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
+import { StateStore, writeBatchSynced } from '../state/store.js'
+import { WriteLayer } from '../state/write-layer.js'
+import { TimerTable } from '../timers/timer-table.js'
+import { withConvertedCall } from '../timers/timer.js'
+import type { TimerManager } from '../timers/timers.js'
+import type { StateVersionChange } from './changes.js'
+import type { HostDatabaseContext } from './meta-record.js'
+
+/**
+ * Converts the stored calls before a change of the state's version is recorded. It is idempotent. Only a rollback that keeps the writes of
+ * its trial has work to do here.
+ */
+export async function convertStoredCallsForChange(
+  { db, plan }: HostDatabaseContext,
+  code: LoadedCode,
+  { from }: StateVersionChange
+): Promise<void> {
+  const { object } = code
+  const layer = new WriteLayer()
+  const timers = new TimerTable(new StateStore(db, { sync: true, onBroken: () => undefined }), () => from)
+  if (plan.rollBack === undefined) timers.recordAnyVersionRevision(layer)
+  else if (plan.rollBack !== 'copy' && from.revision !== object.revision) {
+    const reverse = code.reverse.get(from.current)
+    const unchanged = createUnchangedCallConverter(object.contract, reverse?.contract)
+    const convert = plan.undoneExtensions ? unchanged : reverse?.toOldCall
+    await timers.convertAnyVersion(layer, object.revision, () => call => tryToConvertCall(convert ?? unchanged, call))
+    const undoneIds = plan.undoneExtensions ?? plan.reverse?.flatMap(each => each.contractId ?? []) ?? []
+    if (convert !== undefined) {
+      const toOld: OutboxCallConverter = async send => {
+        const call = undoneIds.includes(send.contractId ?? '') ? await tryToConvertCall(convert, send) : undefined
+        return call && readdress({ ...send, version: object.version }, call, object)
+      }
+      await convertQueuedCalls(db, toOld, layer)
+      await convertDeadLetters(db, toOld, layer)
+      for (let undone = object.revision + 1; undone <= from.revision; undone++)
+        for await (const timer of timers.queue(undone)) {
+          const call = await tryToConvertCall(convert, timer)
+          if (call !== undefined) timers.put(layer, timer.name, withConvertedCall(timer, call, object.revision))
+        }
+    }
+  }
+  if (layer.entries.size > 0) await writeBatchSynced(db, layer)
+}
+
+/**
+ * Adds the writes that convert the timers with `anyVersion` to the contract of the running object. A timer whose arguments do not fit that
+ * contract keeps calling its own.
+ * @param previous the code before a switch within this process
+ */
+export function convertAnyVersionTimers(
+  timers: TimerTable,
+  layer: WriteLayer,
+  code: LoadedCode,
+  previous: LoadedCode = code
+): Promise<void> {
+  const { object } = code
+  return timers.convertAnyVersion(layer, object.revision, revision => {
+    const isOwn = (each: FacadeCode): boolean => each.revision === revision
+    const own = findFacadeCode(code, isOwn)
+    const all = own ? listContractSteps(code, own, revision < object.revision ? 'newer' : 'older') : []
+    const steps = all.slice(0, all.findIndex(each => each.to === object) + 1)
+    if (steps.length > 0) return call => tryToConvertCall(chainSteps(steps), call)
+    const contract = (own ?? findFacadeCode(previous, isOwn))?.contract
+    // An operator has restored an older state, and nothing shows what the later upgrades have done to the arguments.
+    const isUnknown = contract === undefined && revision > object.revision
+    const keep = createUnchangedCallConverter(object.contract, contract)
+    const keepIfEmpty: CallConverter = async (method, args) =>
+      (args as unknown[]).length === 0 ? keep(method, args) : undefined
+    return call => tryToConvertCall(isUnknown ? keepIfEmpty : keep, call)
+  })
+}
+
+interface StoredCallConverterInit extends Pick<HostRuntimeInit, 'log' | 'onUnconvertedCalls'> {
+  readonly simulations: ServedVersionRegistry
+  readonly outbox: Outbox
+  readonly timers: TimerManager
+}
+
+/** Converts the stored calls of old contracts in the background, once the object can no longer roll back. */
+export class StoredCallConverter {
+  readonly #init: StoredCallConverterInit
+  readonly #stopping = new AbortController()
+  #running: Promise<void> = Promise.resolve()
+
+  constructor(init: StoredCallConverterInit) {
+    this.#init = init
+  }
+
+  /** Resolves when no conversion is running. */
+  get settled(): Promise<void> {
+    return this.#running
+  }
+
+  /** Call this when the host begins to serve, and after each switch. */
+  start(): void {
+    const { simulations, outbox, timers, log, onUnconvertedCalls } = this.#init
+    const { code, isOnTrial } = simulations
+    const pending = code.past.filter(
+      each =>
+        each.derivedMethods !== undefined && (timers.hasRevision(each.revision) || outbox.hasContract(each.contractId))
+    )
+    onUnconvertedCalls?.(pending.map(each => each.revision))
+    if (isOnTrial || pending.length === 0) return
+    this.#running = this.#running
+      .then(() => this.#convert(code, pending))
+      .catch((error: unknown) => log.warn({ err: error }, `stored calls could not be converted: ${messageOf(error)}`))
+  }
+
+  stop(): Promise<void> {
+    this.#stopping.abort()
+    return this.#running
+  }
+
+  async #convert(code: LoadedCode, pending: readonly FacadeCode[]): Promise<void> {
+    const { simulations, outbox, timers, onUnconvertedCalls } = this.#init
+    const { signal } = this.#stopping
+    for (const from of pending) {
+      const steps = listContractSteps(code, from, 'newer').filter(each => each.to.role !== 'future')
+      await outbox.convertCalls(async send => {
+        const moved = send.contractId === from.contractId ? await convertAsFarAsPossible(steps, send) : undefined
+        return moved && readdress(send, moved.call, moved.to)
+      })
+      await timers.convert(from.revision, signal, async timer => {
+        const moved = await convertAsFarAsPossible(steps, timer)
+        return moved && withConvertedCall(timer, moved.call, moved.to.revision)
+      })
+    }
+    if (!signal.aborted && simulations.code === code) onUnconvertedCalls?.([])
+  }
+}
+
+async function convertAsFarAsPossible(
+  steps: readonly ContractStep[],
+  original: EncodedCall
+): Promise<{ readonly call: EncodedCall; readonly to: FacadeCode } | undefined> {
+  let moved
+  for (const { to, convert } of steps) {
+    const call: EncodedCall | undefined = await tryToConvertCall(convert, moved?.call ?? original)
+    if (call === undefined) break
+    moved = { call, to }
+  }
+  return moved
+}
+
+function chainSteps(steps: readonly ContractStep[]): CallConverter {
+  return async (method, args) => {
+    let call: Awaited<ReturnType<CallConverter>> = { method, args: args as unknown[] }
+    for (const { convert } of steps) call &&= await convert(call.method, call.args)
+    return call
+  }
+}
+
+function readdress(send: StoredOutboxCall, call: EncodedCall, { className, contractId }: FacadeCode): StoredOutboxCall {
+  return { ...send, ...call, className, contractId }
+}
+
+async function convertQueuedCalls(
+  db: HostDatabaseContext['db'],
+  convert: OutboxCallConverter,
+  layer: WriteLayer
+): Promise<void> {
+  for await (const part of iterateEntryChunks(iterateStoredEntries(db, outboxKeyRange)))
+    for (const [key, value] of part) {
+      const send = decodeOutboxCall(value)
+      const converted = send && (await convert(send))
+      if (converted && mayReplaceQueuedCall(send, converted)) layer.entries.set(key, encodeOutboxCall(converted))
+    }
+}

@@ -1,0 +1,188 @@
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import * as z from 'zod'
+import {
+  change,
+  command,
+  defineClass,
+  defineContract,
+  defineUpgrade,
+  Failed,
+  flow,
+  query,
+  revision,
+  type Contract,
+  type ObjectContext,
+  type SimulationContext
+} from '../../src/index.js'
+import { createTestNetwork, type TestObject, type TestVersions } from '../../src/testing/index.js'
+
+type Fee = { readonly price: number; readonly note?: string | undefined }
+
+/** The fees that any node has booked, as the running class has received them. */
+let booked: string[] = []
+let isClosed = false
+
+/** All versions look alike, so only a conversion tells dollars from cents. */
+function defineTill(unit: string, Fee: z.ZodType<Fee>) {
+  const contract: Contract = defineContract('Till', {
+    book: command(z.tuple([Fee]), z.void()),
+    quote: query(z.tuple([]), Fee),
+    send: command(z.tuple([Fee]), z.void()),
+    ask: flow(z.tuple([]), Fee),
+    subscribe: command(z.tuple([Fee, z.boolean()]), z.void())
+  })
+  class Till {
+    constructor(readonly ctx: ObjectContext) {}
+    book({ price, note = '' }: Fee): void {
+      if (isClosed) throw new Failed('the till is closed')
+      booked.push(`${price} ${unit}${note}`)
+    }
+    quote(): Fee {
+      return { price: 2 }
+    }
+    send(fee: Fee): void {
+      this.ctx.after('ben', contract)['book']?.(fee)
+    }
+    ask(): unknown {
+      return this.ctx.peer('ben', contract)['quote']?.()
+    }
+    subscribe(fee: Fee, anyVersion: boolean): void {
+      this.ctx.setTimer('fee', contract, { everyMs: 10_000, anyVersion })['book']?.(fee)
+    }
+  }
+  return defineClass(contract, Till as never)
+}
+
+const [Dollars, Cents] = [z.object({ price: z.number() }), z.object({ price: z.number(), note: z.string().optional() })]
+const [v1, v2] = [defineTill('dollars', Dollars), defineTill('cents', Cents)]
+const toCents = change(Dollars, Cents, {
+  up: ({ price }) => ({ price: price * 100 }),
+  down: ({ price }) => ({ price: price / 100 })
+})
+const derived = defineUpgrade({ from: v1, to: v2, changes: [toCents], stored: {} })
+
+async function start(upgrade: TestVersions[number] = derived) {
+  ;[booked, isClosed] = [[], false]
+  const directory = await mkdtemp(join(tmpdir(), 'instar-stored-calls-'))
+  const node = { versions: [v1, upgrade] } as const
+  const network = await createTestNetwork({ directory, nodes: { ada: node, ben: node } })
+  onTestFinished(() => network.close().then(() => rm(directory, { recursive: true })))
+  network.slowShare = 0
+  const call = (version: 1 | 2, method: string, ...args: unknown[]) =>
+    network.at('ada', version, [v1, v2][version - 1]!.contract)[method]!(...args)
+  const bookedWithin = async (ms: number): Promise<string[]> => {
+    await network.run(ms)
+    return booked.splice(0)
+  }
+  const sendBy = (version: 1 | 2, method: string, ...args: unknown[]) =>
+    Promise.all([call(version, method, ...args), network.run(100)]).then(([result]) => result)
+  return { network, call: sendBy, bookedWithin }
+}
+
+async function upgradeAndRetire(object: TestObject): Promise<void> {
+  await object.upgrade()
+  await object.commit()
+  await object.host.swept()
+  await object.retire(1)
+}
+
+describe('a timer', () => {
+  it.each([true, false])('keeps its meaning after its contract is retired (anyVersion: %s)', async anyVersion => {
+    const { network, call, bookedWithin } = await start()
+    await call(1, 'subscribe', { price: 5 }, anyVersion)
+    await network.change('ada', object => object.upgrade())
+    expect(await bookedWithin(10_000)).toEqual(['500 cents'])
+    await network.change('ada', object => object.restart())
+    await network.change('ada', object => object.rollBack(1, 'transform'))
+    expect(await bookedWithin(10_000)).toEqual(['5 dollars'])
+    await network.change('ada', upgradeAndRetire)
+    await network.change('ada', object => object.restart())
+    expect(await bookedWithin(10_000)).toEqual(['500 cents'])
+  })
+
+  it('with `anyVersion` waits for its own contract if a rollback cannot convert it', async () => {
+    const { network, call, bookedWithin } = await start()
+    await network.change('ada', object => object.upgrade())
+    await call(2, 'subscribe', { price: 500, note: '!' }, true)
+    await network.change('ada', object => object.rollBack(1, 'transform'))
+    expect(await bookedWithin(10_000)).toEqual([])
+    await network.change('ada', object => object.upgrade())
+    expect(await bookedWithin(1000)).toEqual(['500 cents!'])
+  })
+
+  it.each([
+    ['passes through the simulation object if its types change', revision(2, Dollars), '500 cents'],
+    ['calls the new class if they stay', Dollars, '5 cents']
+  ])('with `anyVersion` %s in a hand-written upgrade', async (_, Fee, expected) => {
+    const forward = function (this: InstanceType<typeof past>, { price }: Fee) {
+      return this.ctx.delegate['book']?.({ price: price * 100 })
+    }
+    const past = class {
+      constructor(readonly ctx: SimulationContext<Contract>) {}
+    }
+    for (const name of Object.keys(v1.contract.methods)) Object.assign(past.prototype, { [name]: forward })
+    const { network, call, bookedWithin } = await start(
+      defineUpgrade({ from: v1, to: defineTill('cents', Fee), past } as never)
+    )
+    await call(1, 'subscribe', { price: 5 }, true)
+    await network.change('ada', object => object.upgrade())
+    expect(await bookedWithin(10_000)).toEqual([expected])
+  })
+})
+
+describe('a queued call', () => {
+  it('arrives after both peers have retired its contract', async () => {
+    const { network, call, bookedWithin } = await start()
+    network.setConnected('ben', false)
+    await call(1, 'send', { price: 5 })
+    for (const name of ['ada', 'ben']) await network.change(name, upgradeAndRetire)
+    network.setConnected('ben', true)
+    expect(await bookedWithin(60_000)).toEqual(['500 cents'])
+  })
+
+  it('uses an older contract if the receiver lacks its own, and waits if it does not fit', async () => {
+    const { network, call, bookedWithin } = await start()
+    await network.change('ada', object => object.upgrade())
+    for (const note of [undefined, '!', undefined]) await call(2, 'send', { price: 500, ...(note && { note }) })
+    expect(await bookedWithin(60_000)).toEqual(['5 dollars'])
+    await network.change('ben', object => object.upgrade())
+    expect(await bookedWithin(60_000)).toEqual(['500 cents!', '500 cents'])
+  })
+
+  it('uses a newer contract if the receiver has retired its own', async () => {
+    const { network, call, bookedWithin } = await start()
+    await network.change('ben', upgradeAndRetire)
+    await network.change('ada', object => object.introduce(2))
+    await call(1, 'send', { price: 5 })
+    expect(await bookedWithin(1000)).toEqual(['500 cents'])
+  })
+})
+
+it('a call that waits for its response uses an older contract too, and gets a converted result', async () => {
+  const { network, call } = await start()
+  await network.change('ada', object => object.upgrade())
+  const [result] = await Promise.all([call(2, 'ask'), network.run(5000)])
+  expect(result).toEqual({ price: 200 })
+})
+
+it.each([
+  ['its contract is retired', 1, 5, '500 cents'],
+  ['its version is rolled back', 2, 500, '5 dollars']
+] as const)('a dead letter can be retried after %s', async (_, version, price, expected) => {
+  const { network, call, bookedWithin } = await start()
+  const changeBoth = async (work: (object: TestObject) => Promise<unknown>) => {
+    for (const name of ['ada', 'ben']) await network.change(name, work)
+  }
+  if (version === 2) await changeBoth(object => object.upgrade().then(() => object.commit()))
+  isClosed = true
+  await call(version, 'send', { price })
+  await network.run(1000)
+  isClosed = false
+  await changeBoth(version === 1 ? upgradeAndRetire : object => object.rollBack(1, 'transform'))
+  const ids = network.deadLetters('ada').map(each => each.id)
+  await network.change('ada', async ({ host }) => host.deadLetters()?.retry({ target: { ids } }))
+  expect(await bookedWithin(1000)).toEqual([expected])
+})
