@@ -10,6 +10,7 @@ import {
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { describe, expect, test } from 'vitest'
 import {
+  asExtension,
   asPatch,
   classUpgrade,
   createLogOfUpgrades,
@@ -137,6 +138,13 @@ describe('a queued call', () => {
     const own = { version: 3, chainId: '', className: call.className, state: 'served' } as const
     expect(await tried(changed, call, receiver, [{ ...own, isProvisional: true }])).toEqual([3, 'NotYet'])
     expect(await tried(changed, call, receiver, [{ ...own, state: 'superseded' }])).toEqual([3, 'Superseded'])
+  })
+
+  test('goes to a version that extends its contract, unlike a query, whose result could have further fields', async () => {
+    const extended = createLogOfUpgrades(genesis, [classUpgrade(2, asExtension)])
+    const receiver = { served: [2, 2], refuses: { 1: 'Retired' } } as const
+    expect(await send(extended, 1, receiver)).toEqual([1, 2])
+    expect(await tried(extended, { ...kinds.query, ...contractAt(extended, 1) }, receiver)).toEqual([1, 'Retired'])
   })
 
   test('goes to no other version if it may have run', async () => {

@@ -1,6 +1,7 @@
 import {
   CallError,
   findCalledContractId,
+  listVersionsAcceptingCalls,
   messageOf,
   type CoreEvent,
   type PeerState,
@@ -127,8 +128,8 @@ export function findTimerRoute(engine: RouteSource, revision: number): VersionRo
   if (revision === runningRevisionPlaceholder) return served.find(each => each.version === running)
   const own = served.find(each => each.revision === revision)
   if (own !== undefined) return own
-  // Fall back to a served version with the same contract. A repair (a version that supersedes bad ones) can keep or restore a contract, and
-  // still get a new revision number.
+  // A repair (a version that supersedes bad ones) can keep, restore or extend a contract, and still get a new revision number.
   const first = entries.find(each => each.version === revision)
-  return first && served.findLast(each => findCalledContractId(log, each) === findCalledContractId(log, first))
+  const accepting = first && listVersionsAcceptingCalls(log, first.className, findCalledContractId(log, first))
+  return accepting?.flatMap(({ version }) => served.filter(each => each.version === version))[0]
 }

@@ -3,6 +3,7 @@ import {
   chainIdPrefixOf,
   type ClassNameAndVersion,
   findSupersedingVersion,
+  listVersionsAcceptingCalls,
   listVersionsWithContract,
   type RoutingTable,
   shortenPeerId,
@@ -82,7 +83,7 @@ export class OutgoingRpc {
    *
    * @throws CallError
    */
-  async call({ peer, request, contractId, ...call }: OutgoingRpcCall): Promise<Uint8Array> {
+  async call({ peer, request, contractId, hasFallback = false, ...call }: OutgoingRpcCall): Promise<Uint8Array> {
     const isQueued =
       request !== undefined || call.method === openSessionMethodName || call.method === commitStatusMethodName
     // If this peer's service makes the call, add this peer to the call's trail of visited peers. An operator's call starts here and has no
@@ -93,7 +94,8 @@ export class OutgoingRpc {
       if (contractId === undefined) return noted(call.at?.() ?? call)
       const { self, routes, servedBy, versionLog } = this.#init
       const served = peer === self ? routes().served : servedBy?.(peer)
-      return sendToContract(versionLog(), { className: call.className, contractId, served, isQueued, routes }, noted)
+      const to = { className: call.className, contractId, served, isQueued, hasFallback, routes }
+      return sendToContract(versionLog(), to, noted)
     }
     const onward = { ...call, trail, address }
     return isQueued ? this.#caller.send(peer, onward, request) : this.#caller.call(() => [peer], onward)
@@ -123,6 +125,7 @@ interface ContractCall {
   /** The versions that the receiver has last announced. They may have changed since. */
   readonly served: RoutingTable['served']
   readonly isQueued: boolean
+  readonly hasFallback: boolean
   /** Returns the routing table of the sending peer. */
   readonly routes: () => RoutingTable
 }
@@ -134,7 +137,8 @@ interface ContractCall {
  * @throws CallError NotYet if the receiver may serve the contract later, or Diverged if no version has the contract any more
  */
 async function sendToContract(log: VersionLog, call: ContractCall, send: Send): Promise<Uint8Array> {
-  const versions = listVersionsWithContract(log, call.className, call.contractId)
+  const list = call.isQueued ? listVersionsAcceptingCalls : listVersionsWithContract
+  const versions = list(log, call.className, call.contractId)
   let remaining = versions
   let at = findFirstServed(remaining, call.served) ?? remaining[0]
   if (at === undefined) {
@@ -149,12 +153,13 @@ async function sendToContract(log: VersionLog, call: ContractCall, send: Send): 
       remaining = remaining.toSpliced(remaining.indexOf(at), 1)
       at = findFirstServed(remaining, thrown.detail.served)
       if (at !== undefined) continue
+      // Use a code that is not retried, so that the host can try another contract. A receiver that serves nothing is still starting.
+      if (call.hasFallback && !call.isQueued && thrown.detail.served !== undefined)
+        throw new CallError('UnknownVersion', thrown.detail)
       // After an error that indicates a fork, retry only a call from the outbox (the persistent queue of calls). Other calls cannot wait
       // until the holders of the root keys have resolved the fork.
       const shouldWait = forkCodes.includes(thrown.code) ? call.isQueued : mayServeLater(log, versions, thrown)
-      throw shouldWait || shouldAwaitOwnRollback(call, versions, thrown)
-        ? new CallError('NotYet', thrown.detail)
-        : thrown
+      throw shouldWait || shouldAwaitOwnSwitch(call, versions, thrown) ? new CallError('NotYet', thrown.detail) : thrown
     }
   }
 }
@@ -174,10 +179,10 @@ function isVersionRejection(thrown: unknown): thrown is CallError {
 }
 
 /**
- * Whether a queued call should wait after the receiver has rejected it with `Superseded`. Peers revert a release at different times, so
- * this peer may soon roll back too. Its rollback can then convert the call to the old contract.
+ * Whether a queued call should wait after the receiver has rejected it with `Superseded`. Peers revert or repair a release at different
+ * times, so this peer may soon switch too. It can then convert the call.
  */
-function shouldAwaitOwnRollback(
+function shouldAwaitOwnSwitch(
   { isQueued, routes }: ContractCall,
   versions: readonly ClassNameAndVersion[],
   { code }: CallError

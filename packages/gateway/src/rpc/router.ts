@@ -15,6 +15,7 @@ import type { CallHeader, Cancellation } from '@instar/rpc'
 import { commitStatusMethodName, contractMethodName, encodeValue } from '@instar/simulator-runtime/codec'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import { hopsMax, type CallStatistics } from './call-statistics.js'
+import type { WaitingCallLog } from './waiting-calls.js'
 import { assertCallInScope } from '../access/scope.js'
 
 export interface RouterInit {
@@ -25,6 +26,8 @@ export interface RouterInit {
   readonly facadeOf?: (revision: number) => FacadeDescription | undefined
   /** Receives the outcome of every call, even if the router has refused the call. */
   readonly record: CallStatistics
+  /** Receives the outcomes of the calls that the objects of members make. */
+  readonly waiting?: WaitingCallLog
   /**
    * Runs if the caller knows a version or a descriptor that this peer lacks, so that this peer can fetch it from the caller (R3, R20). Runs
    * at most once a second for each caller.
@@ -54,7 +57,8 @@ export function createRouter(init: RouterInit): Router {
   const { host, record, now, notYetRetryAfterMs = retryAfterMsDefault } = init
   const isNotificationDue = createThrottle<string>({ spanMs: higherVersionThrottleMs, now })
 
-  function recordFailure(caller: string, header: CallHeader, error: CallError): CallError {
+  function recordFailure(caller: string, header: CallHeader, error: CallError, { from }: RoutedCall): CallError {
+    if (from === 'member') init.waiting?.add(caller, header, error)
     record.add(caller, header, error.code)
     return error
   }
@@ -65,13 +69,13 @@ export function createRouter(init: RouterInit): Router {
 
   return async (caller, header, body, call) => {
     const { version } = header
-    if ((header.hops ?? 0) > hopsMax) throw recordFailure(caller, header, createTooManyHopsError(header))
+    if ((header.hops ?? 0) > hopsMax) throw recordFailure(caller, header, createTooManyHopsError(header), call)
     const routing = routeCall(header, init.routes(), notYetRetryAfterMs)
     if ('refusal' in routing) {
       // Call `onHigherVersion` only if the caller is a member. A client has no trust documents (the signed lists of versions) that this
       // peer could fetch.
       if (routing.news && call.from === 'member' && isNotificationDue(caller)) init.onHigherVersion?.(caller, version)
-      throw recordFailure(caller, header, routing.refusal)
+      throw recordFailure(caller, header, routing.refusal, call)
     }
     if (call.token !== undefined) assertCallInScope(call.token, header, body, init.facadeOf?.(routing.revision))
     const isFromObject = (header.hops ?? 0) > 0
@@ -85,13 +89,14 @@ export function createRouter(init: RouterInit): Router {
       const { remainingMs, signal } = call
       const result = await host.call({ ...header, method, revision, caller, remainingMs }, body, signal)
       record.add(caller, header, 'ok')
+      if (isFromObject) init.waiting?.add(caller, header)
       return asksIfCommitted ? encodeValue(!isProvisional(version)) : result
     } catch (thrown) {
       const error = toCallError(thrown, 'the host failed: ')
       // Check again whether the route is provisional (other code may serve this version soon), because a switch may have begun since the
       // call arrived.
       const mayEnd = isFromObject && (routing.isProvisional ?? isProvisional(version))
-      throw recordFailure(caller, header, mayEnd ? addRetryHintIfImplementationError(error) : error)
+      throw recordFailure(caller, header, mayEnd ? addRetryHintIfImplementationError(error) : error, call)
     }
   }
 }
@@ -150,7 +155,8 @@ function createNotServedError(route: VersionRoute, routes: RoutingTable, retryAf
       // updated.
       return createNotYetError(`version ${version} of ${className} is being set up here`, routes, retryAfterMs)
     case 'notYet': {
-      const message = `version ${version} of ${className} is not introduced here yet, or was rolled back`
+      const why = cause === undefined ? ', or was rolled back' : ` (${cause})`
+      const message = `version ${version} of ${className} is not introduced here yet${why}`
       return createNotYetError(message, routes, retryAfterMs)
     }
     case 'halted': {

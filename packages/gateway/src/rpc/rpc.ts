@@ -27,6 +27,7 @@ import { CallStatistics, type CallStatisticsInit } from './call-statistics.js'
 import { ChannelSubscriptions, isSubscriptionMethod } from './channel-subscriptions.js'
 import { OutgoingRpc, type OutgoingRpcCall, type OutgoingRpcInit } from './outgoing.js'
 import { createRouter, type Router, type RouterInit } from './router.js'
+import { WaitingCallLog } from './waiting-calls.js'
 
 /**
  * Returns the part of this peer's `Hello` message that another peer or a client may see, if any. `theirs` is the remote `Hello`, if it has
@@ -65,6 +66,7 @@ const helloDebounceMs = 100
 /** Sends and receives calls. Two peers use one stream for the calls in both directions. */
 export class PeerRpcService {
   readonly received: CallStatistics
+  readonly waiting: WaitingCallLog
   /** Handles a call that did not arrive over a libp2p stream, such as an HTTP call. */
   readonly router: Router
   readonly subscriptions: SubscriptionManager
@@ -92,7 +94,8 @@ export class PeerRpcService {
       monoMs: init.now,
       wallMs: () => Date.now()
     })
-    this.router = createRouter({ ...init, record: this.received })
+    this.waiting = new WaitingCallLog(init.now)
+    this.router = createRouter({ ...init, record: this.received, waiting: this.waiting })
     this.subscriptions = new SubscriptionManager({ ...init, record: this.received })
     this.subscribe = this.subscriptions.subscribe
     this.#pool = new ChannelPool({

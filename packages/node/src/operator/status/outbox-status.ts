@@ -1,4 +1,5 @@
-import { formatCount, shortenPeerId, stripFullStop } from '@instar/core'
+import { formatCount, shortenPeerId, stripFullStop, toOneLine } from '@instar/core'
+import type { WaitingCall } from '@instar/gateway'
 import type { DeadLetterStats, OutboxStats, StalledOutboxCall } from '@instar/simulator-runtime/host'
 
 /**
@@ -6,6 +7,7 @@ import type { DeadLetterStats, OutboxStats, StalledOutboxCall } from '@instar/si
  * receiver restarts or upgrades.
  */
 const stalledMsMax = 3_600_000
+const incomingShownMax = 3
 
 /** Converts a queued call or a dead letter to the form that the control API returns. */
 export function toCallSummary<Call extends { readonly queuedMs: number }>({
@@ -36,20 +38,33 @@ export function listOutboxProblems(outbox: OutboxStats | undefined): string[] {
   return problems
 }
 
-/** Describes the queued calls that their receiver rejects as `Disallowed`, or that keep failing. */
+/**
+ * Describes the queued calls that their receiver rejects for now, or that keep failing.
+ * @param incoming the calls of other members that this peer rejects for now
+ */
 export function describeStalledCalls(
   outbox: OutboxStats | undefined,
+  incoming: readonly WaitingCall[],
   nowMs: number
 ): { readonly warnings: string[]; readonly problems: string[] } {
-  const { warnings = [], problems = [] } = Object.groupBy(outbox?.stalled ?? [], ({ queuedMs }) =>
-    nowMs - queuedMs < stalledMsMax ? 'warnings' : 'problems'
+  const all = [
+    ...(outbox?.stalled ?? []).map(each => ({ waitedMs: nowMs - each.queuedMs, text: describeStalledCall(each) })),
+    ...incoming.slice(0, incomingShownMax).map(each => ({ ...each, text: describeIncomingCall(each) }))
+  ]
+  const { warnings = [], problems = [] } = Object.groupBy(all, ({ waitedMs }) =>
+    waitedMs < stalledMsMax ? 'warnings' : 'problems'
   )
-  return { warnings: warnings.map(describeStalledCall), problems: problems.map(describeStalledCall) }
+  return { warnings: warnings.map(each => each.text), problems: problems.map(each => each.text) }
+}
+
+function describeIncomingCall({ peer, method, version, reason }: WaitingCall): string {
+  const first = method === undefined ? 'they need' : `a call of ${toOneLine(method)} needs`
+  return `The calls of peer ${shortenPeerId(peer)} wait, because ${first} version ${version}: ${stripFullStop(reason)}. \`instar why\` shows what this peer waits for.`
 }
 
 function describeStalledCall({ id, peer, method, lastError, reason, waiting }: StalledOutboxCall): string {
   const next =
-    lastError === 'Disallowed'
+    lastError === 'Disallowed' || lastError === 'NotYet'
       ? 'Delivery continues when that peer upgrades, or ends its trial. `instar why` there shows what it waits for.'
       : 'This peer keeps trying. Check that the receiver is running and has finished its upgrade.'
   return `The outbox holds ${formatCount(waiting, 'call')} for peer ${shortenPeerId(peer)}, because a call of ${method} gets \`${lastError}\`: ${stripFullStop(reason)}. ${next} \`instar service outbox --remove ${id}\` makes that call a dead letter.`

@@ -120,7 +120,7 @@ export class StatusReporter {
     const clock = init.clocks.findClockDifference()
     const isOwnOnly = init.credentials.hidesOthersProblems()
     const ownExpiries = expiries.filter(({ kind, name }) => kind === 'member' && name === overlay.peerId)
-    const stalled = describeStalledCalls(hostStats?.outbox, wallMs())
+    const stalled = describeStalledCalls(hostStats?.outbox, rpc.waiting.list(), wallMs())
     const warnings = [
       ...stalled.warnings,
       ...(config.mdns && init.credentials.isPrivate() ? ['The setting mdns has no effect in a private network.'] : []),
