@@ -13,7 +13,7 @@ import { extractAuthorCode } from './source-map.js'
  * `queued` field, the methods that the module may call through `ctx.after`, and sets `hasUntypedData`.
  * @param code the built module
  */
-export function addDetectedCapabilities(facts: ModuleMetadata, code: string): ModuleMetadata {
+export function addDetectedCapabilities({ afterRedirect, ...facts }: ModuleMetadata, code: string): ModuleMetadata {
   const inFields = code.match(/\.\s*(?:ctx|context)\s*\.\s*\w+\(?/g) ?? []
   const searched = [stripCryptoAccesses(extractAuthorCode(code)), ...inFields].join('\n')
   const hasTwin = [facts, ...(facts.simulations ?? [])].some(each => each.past === 'twin')
@@ -23,6 +23,9 @@ export function addDetectedCapabilities(facts: ModuleMetadata, code: string): Mo
   if (/\bisShadow\b/.test(searched)) uses.add('isShadow')
   if (/(?:\.\s*|")random(?:Bytes|UUID)\b/.test(searched)) uses.add('randomBytes')
   if (hasTwin && /\.\s*after\s*\(|\b(?:set|clear)Timer\b/.test(searched)) uses.add('repeatedEffects')
+  // Search installed packages in full, because an older peer would silently run the code behind a guard that this search has missed.
+  const redirects = afterRedirect !== undefined && /\bredirect\b/.test(code)
+  if (redirects && afterRedirect === 'ends') uses.add('redirect')
   const called = new Set(Array.from(searched.matchAll(/\.\s*([\w$]+)\s*\(/g), ([, name]) => name))
   const queued = facts.contract.methods.flatMap(({ name }) => (called.has(name) ? name : []))
   const hasUntypedData = facts.collections !== undefined && stateAccessPattern.test(searched)
@@ -30,6 +33,7 @@ export function addDetectedCapabilities(facts: ModuleMetadata, code: string): Mo
     ...facts,
     ...(uses.size > 0 && { uses: [...uses].sort() }),
     ...(called.has('after') && { queued }),
+    ...(redirects && { afterRedirect }),
     ...(hasUntypedData && { hasUntypedData })
   }
 }

@@ -82,6 +82,11 @@ export interface ModuleMetadata {
   readonly config?: string[]
   /** The capabilities of the runtime that the module needs, if any, sorted by name. */
   readonly uses?: HostCapability[] | undefined
+  /**
+   * What a method does after `ctx.redirect`. It continues if the module was built with the authoring functions of Instar 0.5.0. Absent if the
+   * module does not redirect.
+   */
+  readonly afterRedirect?: 'ends' | 'continues' | undefined
   /** The folder of the new class's assets, and the file that defines that class. Both are relative to the module's folder. */
   readonly assets?: { readonly folder: string; readonly definedIn: string }
   /** How to run the class, if it is an external program. */
@@ -226,12 +231,15 @@ function summarizeOptions(code: Partial<ClassDefinition>): Pick<ModuleMetadata, 
 function listCapabilities(
   code: Partial<ClassDefinition>,
   upgrade: Partial<UpgradeDefinition> = {}
-): Pick<ModuleMetadata, 'uses'> {
+): Pick<ModuleMetadata, 'uses' | 'afterRedirect'> {
   const declared = [code.collections, ...[upgrade, ...(code.simulations ?? [])].flatMap(listCollectionsOfUpgrade)]
   const uses: HostCapability[] = declared.some(each => Object.keys(each ?? {}).length > 0) ? ['collections'] : []
   if (usesDerivation(upgrade)) uses.push('derivation')
-  if ([code, upgrade, ...(code.simulations ?? [])].some(each => 'headers' in each)) uses.push('headers')
-  return uses.length === 0 ? {} : { uses }
+  const withHeaders = [code, upgrade, ...(code.simulations ?? [])].filter(each => 'headers' in each)
+  if (withHeaders.length === 0) return uses.length === 0 ? {} : { uses }
+  // `addDetectedCapabilities` removes `afterRedirect` if the code has no redirect.
+  const afterRedirect = withHeaders.some(each => 'endsAtRedirect' in each) ? 'ends' : 'continues'
+  return { uses: [...uses, 'headers'], afterRedirect }
 }
 
 function listCollectionsOfUpgrade({ oldCollections, to }: Partial<UpgradeDefinition>): Array<object | undefined> {

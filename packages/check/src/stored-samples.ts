@@ -12,7 +12,7 @@ import { TestBrowser } from '@instar/simulator-runtime/testing'
 import { generateCallPools } from './arguments/call-pools.js'
 import type { CallsSpecification } from './calls-specification.js'
 import { decodeJsonValue } from './reference/memory-state.js'
-import { isErrorResponse, ReferenceObject } from './reference/reference-object.js'
+import { hasFailed, resultOf, ReferenceObject } from './reference/reference-object.js'
 import { classOfRevision, prepareVersionsUnderTest } from './versions.js'
 
 /** What a class has stored during some sample calls. */
@@ -76,10 +76,10 @@ export async function sampleStoredEntries(
         { now: 0, seed: ++count, caller: placeholderPeerId, headers },
         client
       )
-      if (isErrorResponse(response)) return undefined
+      if (hasFailed(response)) return undefined
       succeeded.add(method)
       for (const [key, value] of object.state.entries()) stored.set(`${key}=${value.toString('latin1')}`, [key, value])
-      return response.value
+      return resultOf(response)
     }
     const shared = await ReferenceObject.create(classOfRevision(prepareVersionsUnderTest([definition], []), 1), 1)
     const stub = createContractStub(definition.contract, (method, args) => call(shared, method, args, browser))

@@ -318,7 +318,7 @@ export interface StalledOutboxCall extends Pick<OutgoingCall, 'peer' | 'method'>
   readonly waiting: number
 }
 
-/** The encoded result of a call. `head` holds the HTTP response headers, if the caller uses HTTP and the class has set any. */
+/** The encoded result of a call. `head` holds the HTTP response headers that the class has set for an HTTP caller, or its redirect. */
 export interface EncodedCallResult extends Uint8Array {
   readonly head?: HttpResponseHead | undefined
 }
@@ -327,6 +327,8 @@ export interface EncodedCallResult extends Uint8Array {
 export interface HttpResponseHead {
   readonly status: number | undefined
   readonly headers: ReadonlyArray<readonly [name: string, value: string]>
+  /** True if a redirect has ended the method, so that the call has no result. A redirect in a bundle of Instar 0.5.0 does not end it. */
+  readonly endsMethod?: true
 }
 
 /** Passes HTTP headers and status between the caller and the service, for a call that arrived over HTTP. */

@@ -12,6 +12,7 @@ export {
 } from './code/call-errors.js'
 export { createSeededRandom } from './call/context.js'
 export { assertHeadersOptionDeclared, normaliseHeaderName, StagedResponseHeaders } from './call/headers.js'
+export { Redirect, toRedirectError } from './call/redirect.js'
 export { RandomStream, toTestSeed } from './call/random-stream.js'
 export { validateWithSchema } from './code/validate.js'
 export { ConfigResolver } from './code/config-resolver.js'

@@ -20,7 +20,7 @@ import { areEqualValues } from '../plain-values.js'
 import { areSameResponses, type CheckedCall } from '../reference/calls.js'
 import { MemoryState, type StoredEntries } from '../reference/memory-state.js'
 import {
-  isErrorResponse,
+  hasFailed, isErrorResponse,
   ReferenceObject,
   type CallResponse,
   type TestRequestContext
@@ -142,12 +142,12 @@ export class DerivedUpgradeOracle {
     // Skip a call that the class itself has rejected. No real caller relies on such arguments, so they need not be convertible.
     if (
       this.#steps.length === 0 ||
-      (isErrorResponse(response) && !['Disallowed', 'OutOfContract'].includes(response.code))
+      (isErrorResponse(response) && hasFailed(response) && !['Disallowed', 'OutOfContract'].includes(response.code))
     )
       return
     if (!this.#checkedCalls.has(call)) await this.#assertConvertible(call)
     this.#checkedCalls.add(call)
-    if (!isErrorResponse(response) && this.#isCommand(call)) await this.#recordNewData(call)
+    if (!hasFailed(response) && this.#isCommand(call)) await this.#recordNewData(call)
   }
 
   async #assertConvertible(call: CheckedCall): Promise<void> {

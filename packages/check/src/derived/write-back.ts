@@ -29,7 +29,7 @@ import {
 import { pickRandom, pickWeighted, type Random } from '../random.js'
 import { formatCheckedCall, type CheckedCall } from '../reference/calls.js'
 import { decodeStoredValue } from '../reference/memory-state.js'
-import { isErrorResponse, type ReferenceObject, type TestRequestContext } from '../reference/reference-object.js'
+import { hasFailed, isErrorResponse, type ReferenceObject, type TestRequestContext } from '../reference/reference-object.js'
 import { adviseToDeclareLoss, roundingAdvice } from '../remedies.js'
 import type { DerivedUpgradeOrExtension } from '../versions.js'
 import { runConverter } from '../reference/lookups.js'
@@ -151,7 +151,7 @@ export class FieldErasureChecker {
     if (areEqualValues(await this.#queryHiddenValue(hidden, after), hidden.value)) return false
     for (const args of completed) {
       const control = object.copy()
-      if (isErrorResponse(await control.call(next.method, args, moment))) continue
+      if (hasFailed(await control.call(next.method, args, moment))) continue
       const isKept = areEqualValues(await this.#queryHiddenValue(hidden, control), hidden.value)
       if (isKept && hasStateLost(hidden.value, object, after, control)) return true
     }

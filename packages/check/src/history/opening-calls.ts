@@ -23,7 +23,7 @@ import {
 import { listMethodCallPools, type MethodCallPool, type VersionCallPool } from '../arguments/call-pools.js'
 import { pickRandom, type Random } from '../random.js'
 import { formatCallAndResponse, formatCallResponse, type CheckedCall } from '../reference/calls.js'
-import { isErrorResponse, ReferenceObject, type TestRequestContext } from '../reference/reference-object.js'
+import { hasFailed, resultOf, isErrorResponse, ReferenceObject, type TestRequestContext } from '../reference/reference-object.js'
 import { classOfRevision, type VersionsUnderTest } from '../versions.js'
 import { createRegularUtcClock } from './clock.js'
 import { type CallStep, testCallerNames, type TestHistory } from './steps.js'
@@ -128,11 +128,11 @@ export class OpeningCallsGenerator {
           moment: { now, seed: random(), caller: testCallerNames[0], ...copyHeaders(browser) }
         }
         const response = await object.call(method, args, step.moment, browser)
-        if (isErrorResponse(response)) throw new Error(formatCallAndResponse(step.call, response))
+        if (hasFailed(response)) throw new Error(formatCallAndResponse(step.call, response))
         steps.push({ ...structuredClone(step), isOpening: true })
         collect(args, false)
-        collect(response.value, true)
-        return response.value
+        collect(resultOf(response), true)
+        return resultOf(response)
       })
     )
     try {

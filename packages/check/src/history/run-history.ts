@@ -11,7 +11,7 @@ import type { SampleCallSource } from '../reference/equivalent-calls.js'
 import { fitToCollections } from '../reference/fit-state.js'
 import { MemoryState } from '../reference/memory-state.js'
 import {
-  isErrorResponse,
+  hasFailed, isErrorResponse,
   ReferenceObject,
   type CallResponse,
   type TestRequestContext
@@ -309,7 +309,7 @@ class HistoryRunner {
     const { running } = this.#oracle
     if (isCommand) await this.#oracle.refresh(call)
     if (running && this.#oracle.running?.state.equals(running.state) === false) this.#coverage.recordSideEffect(call)
-    if (storedBefore !== undefined && !isErrorResponse(answer))
+    if (storedBefore !== undefined && !hasFailed(answer))
       this.#coverage.recordStateChange(call, storedBefore, await stored())
     const besideAfter =
       beside === undefined ? undefined : await this.#reference.predictResponse(beside, this.#real.moment)

@@ -39,11 +39,11 @@ export function formatResponseDifference(
 }
 
 /**
- * Compares two responses. Errors are equal if their codes are equal. If a call failed because it needs another peer, its real response is
+ * Compares two responses. Errors are equal if their codes and locations are equal. If a call failed because it needs another peer, its real response is
  * unknown, so it matches any response.
  */
 export function areSameResponses(a: CallResponse, b: CallResponse): boolean {
   if (isPeerCallUnsupportedResponse(a) || isPeerCallUnsupportedResponse(b)) return true
-  if (isErrorResponse(a) || isErrorResponse(b)) return isErrorResponse(a) && isErrorResponse(b) && a.code === b.code
+  if (isErrorResponse(a) || isErrorResponse(b)) return isErrorResponse(a) && isErrorResponse(b) && a.code === b.code && a.location === b.location
   return areEqualValues(a.value, b.value)
 }

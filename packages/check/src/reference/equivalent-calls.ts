@@ -1,7 +1,7 @@
 import { createViolationError } from '../violation.js'
 import { areEqualValues, formatValueDifference, formatValueShort } from '../plain-values.js'
 import type { ExecutedCommand } from './specification-runner.js'
-import { isErrorResponse, type ReferenceObject, type TestRequestContext } from './reference-object.js'
+import { hasFailed, resultOf, type ReferenceObject, type TestRequestContext } from './reference-object.js'
 import type { MemoryState } from './memory-state.js'
 
 /** A call at one version that reproduces the effect of a call at a different version. */
@@ -53,12 +53,12 @@ export async function runCallsOnObjectCopy(
   for (const { method, args } of calls) {
     const before = object.state.copy()
     const response = await object.call(method, args, moment)
-    if (isErrorResponse(response)) return undefined
+    if (hasFailed(response)) return undefined
     executed.push({
       method,
       args: await toValidatedArguments(object, method, args),
       givenArgs: args,
-      result: response.value,
+      result: resultOf(response),
       before,
       after: object.state.copy(),
       moment

@@ -122,10 +122,12 @@ export class MemoryState {
   }
 
   /** Runs `use` with the views of a command, and keeps the changes if `use` succeeds. If `use` throws, the state stays unchanged. */
-  async change<T>(types: CollectionTypes, use: (views: StateViews) => T | Promise<T>): Promise<T> {
+  async change<T>(types: CollectionTypes, use: (views: StateViews, discardLaterWrites: () => void) => T | Promise<T>): Promise<T> {
     const [{ mounted, rows }, written] = [this.#indexesFor(types), new WriteLayer()]
-    const result = await use(createContextViews(createLayerAccess([this.#committed, rows, written], written), mounted))
-    for (const [key, value] of written.entries) {
+    const views = createContextViews(createLayerAccess([this.#committed, rows, written], written), mounted)
+    let kept = written.entries
+    const result = await use(views, () => (kept = new Map(kept)))
+    for (const [key, value] of kept) {
       const { entries } = key.startsWith(prefix) ? this.#committed : rows
       if (value === null) entries.delete(key)
       else entries.set(key, value)

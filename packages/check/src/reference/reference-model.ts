@@ -12,7 +12,7 @@ import {
   type TranslatedCall
 } from './equivalent-calls.js'
 import { SpecificationRunner, type ExecutedCommand, type UpgradeSide } from './specification-runner.js'
-import { isErrorResponse, ReferenceObject, type CallResponse, type TestRequestContext } from './reference-object.js'
+import { isErrorResponse, ReferenceObject, resultOf, type CallResponse, type TestRequestContext } from './reference-object.js'
 import type { MemoryState } from './memory-state.js'
 import type { CheckedCall } from './calls.js'
 
@@ -226,7 +226,8 @@ export class ReferenceModel {
     if (isErrorResponse(response)) {
       if (response.code === 'OutOfContract')
         throw createViolationError('type', `the class of version ${revision} alone: ${response.message}`)
-      return response
+      // The host mirrors a command that has redirected only if it has written something.
+      if (response.location === undefined || object.state.equals(before)) return response
     }
     if (kind === 'query') return response
     const valid = await toValidatedArguments(object, method, args)
@@ -234,7 +235,7 @@ export class ReferenceModel {
       method,
       args: valid,
       givenArgs: args,
-      result: response.value,
+      result: resultOf(response),
       before,
       after: object.state,
       moment

@@ -16,8 +16,10 @@ import {
   normaliseHeaderName,
   placeholderPeerId,
   RandomStream,
+  Redirect,
   StagedResponseHeaders,
   suppressUnhandledCallRejection,
+  toRedirectError,
   toTestSeed,
   validateWithSchema,
   wrapPeerCallError
@@ -65,12 +67,27 @@ export interface TestRequestContext {
   readonly headers?: Readonly<Record<string, string>> | undefined
 }
 
-export type CallResponse = { readonly value: unknown } | { readonly code: string; readonly message: string }
+interface ErrorResponse {
+  readonly code: string
+  readonly message: string
+  /** Present if a redirect has ended the method. Unlike other errors, a redirect keeps the earlier writes. */
+  readonly location?: string
+}
 
-export function isErrorResponse(
-  response: CallResponse
-): response is { readonly code: string; readonly message: string } {
+export type CallResponse = { readonly value: unknown } | ErrorResponse
+
+export function isErrorResponse(response: CallResponse): response is ErrorResponse {
   return 'code' in response
+}
+
+/** Whether a call has failed, and so has changed nothing. A call that has redirected has no result either, but has not failed. */
+export function hasFailed(response: CallResponse): boolean {
+  return isErrorResponse(response) && response.location === undefined
+}
+
+/** Returns a call's result, or undefined if it has none. */
+export function resultOf(response: CallResponse): unknown {
+  return isErrorResponse(response) ? undefined : response.value
 }
 
 export async function captureCallResponse(call: Promise<unknown>): Promise<CallResponse> {
@@ -78,7 +95,8 @@ export async function captureCallResponse(call: Promise<unknown>): Promise<CallR
     return { value: await call }
   } catch (error) {
     if (!(error instanceof CallError)) throw error
-    return { code: error.code, message: error.detail.message }
+    const { message, location } = error.detail
+    return { code: error.code, message, ...(location !== undefined && { location }) }
   }
 }
 
@@ -98,7 +116,8 @@ export class ReferenceObject {
       version,
       revision: version,
       role: 'object',
-      usesHeaders: definition.headers
+      usesHeaders: definition.headers,
+      endsAtRedirect: definition.endsAtRedirect
     } as FacadeCode
     this.#state = state
   }
@@ -152,22 +171,30 @@ export class ReferenceObject {
       args,
       problem => new CallError('InvalidInput', { message: `${this.#facade.className}.${name}: ${problem}` })
     )
-    const run = async (views: StateViews): Promise<unknown> => {
+    const staged = new StagedResponseHeaders()
+    let redirect: Redirect | undefined
+    const run = async (views: StateViews, discardLaterWrites?: () => void): Promise<unknown> => {
+      const headerMethods = createHeaderMethods(this.#facade, moment, staged, () => {
+        if (redirect === undefined) discardLaterWrites?.()
+        throw (redirect ??= new Redirect(staged.toFinalHead()))
+      })
       try {
-        const staged = new StagedResponseHeaders()
-        const result = await this.#run(name, valid, views, moment, staged)
-        const head = staged.toResponseHead()
-        browser?.receive(head, moment.now)
+        const result = await this.#run(name, valid, views, moment, headerMethods)
+        if (redirect !== undefined) return undefined
+        browser?.receive(staged.toResponseHead(), moment.now)
         return await validateWithSchema(method.output['~standard'], result, problem =>
           createOutOfContractError(this.#facade, name, `its answer is invalid: ${problem}`)
         )
       } catch (error) {
+        if (redirect !== undefined) return undefined
         throw authorErrorToCallError(error, this.#facade, name)
       }
     }
     const types = compileCollections(this.#definition.collections)
     const response = await (method.kind === 'query' ? run(this.#state.read(types)) : this.#state.change(types, run))
-    return decodeValue(encodeValue(response))
+    if (redirect === undefined) return decodeValue(encodeValue(response))
+    browser?.receive(redirect.head, moment.now)
+    throw toRedirectError(redirect.head, method.kind, true)
   }
 
   #run(
@@ -175,7 +202,7 @@ export class ReferenceObject {
     args: readonly unknown[],
     views: StateViews,
     moment: TestRequestContext,
-    staged: StagedResponseHeaders
+    headerMethods: HeaderMethods
   ): unknown {
     let created: RandomStream | undefined
     const stream = (): RandomStream => (created ??= new RandomStream(toTestSeed(moment.seed)))
@@ -198,7 +225,7 @@ export class ReferenceObject {
       randomBytes: size => stream().randomBytes(size),
       randomUUID: () => stream().randomUUID(),
       isShadow: false,
-      ...createHeaderMethods(facade, moment, staged),
+      ...headerMethods,
       peer: (peer, contract) =>
         createContractStub(contract, name =>
           suppressUnhandledCallRejection(
@@ -225,11 +252,14 @@ export class ReferenceObject {
   }
 }
 
+type HeaderMethods = Pick<ObjectContext, 'header' | 'setHeader' | 'redirect'>
+
 function createHeaderMethods(
   facade: FacadeCode,
   { headers = {} }: TestRequestContext,
-  staged: StagedResponseHeaders
-): Pick<ObjectContext, 'header' | 'setHeader' | 'redirect'> {
+  staged: StagedResponseHeaders,
+  endMethod: () => never
+): HeaderMethods {
   return {
     header(name) {
       assertHeadersOptionDeclared(facade, 'ctx.header')
@@ -242,6 +272,7 @@ function createHeaderMethods(
     redirect(url, status) {
       assertHeadersOptionDeclared(facade, 'ctx.redirect')
       staged.redirect(url, status)
+      return facade.endsAtRedirect === true ? endMethod() : (undefined as never)
     }
   }
 }

@@ -31,7 +31,10 @@ export const callErrorCodes = [
   'InvalidInput',
   /** The method's result or error violates its contract, or the method has crashed or blocked the host. @fix Report it to the author. */
   'OutOfContract',
-  /** The object refused the call with an error that is meant for the caller. @fix Look up `reason` in the contract. */
+  /**
+   * The object refused the call with an error that is meant for the caller, or has redirected the caller to `location`. @fix Look up
+   * `reason` in the contract.
+   */
   'Failed',
   /**
    * A command awaited a call to another peer. That is not allowed, so the command's changes were discarded (§9). @fix Use `ctx.after`, or
@@ -75,8 +78,13 @@ export type CallErrorCode = (typeof callErrorCodes)[number]
 export interface CallErrorDetail {
   /** A message for people. It names the class, the version and the method if they are known. */
   readonly message: string
-  /** `no`: the call was not executed. `unknown`: it was possibly executed, so a retry must use the same request id. */
-  readonly executed: 'no' | 'unknown'
+  /**
+   * `no`: the call was not executed. `unknown`: it was possibly executed, so a retry must use the same request id. `yes`: the command or
+   * flow has run up to its redirect.
+   */
+  readonly executed: 'no' | 'unknown' | 'yes'
+  /** The URL with which `ctx.redirect` has ended the method. */
+  readonly location?: string
   /**
    * True if the peer is returning the stored error of an earlier attempt. `executed` then says whether any attempt of the request may have
    * run, not just this attempt (§12).
@@ -118,7 +126,7 @@ export class CallError extends Error {
   readonly code: CallErrorCode
   readonly detail: CallErrorDetail
 
-  constructor(code: CallErrorCode, detail: Omit<CallErrorDetail, 'executed'> & { executed?: 'no' | 'unknown' }) {
+  constructor(code: CallErrorCode, detail: Omit<CallErrorDetail, 'executed'> & Partial<CallErrorDetail>) {
     super(detail.message)
     this.code = code
     this.detail = Object.freeze({ executed: 'no' as const, ...detail })

@@ -34,7 +34,7 @@ export const descriptorFeatures: readonly FormatFeature[] = [
   { field: 'classes.drops', since: '0.5.0' },
   { field: 'classes.drops', value: declaredRowsPattern, since: '0.6.0' },
   { field: 'classes.uses', since: '0.5.0' },
-  { field: 'classes.uses', value: /^(collections|revisions)$/, since: '0.6.0' },
+  { field: 'classes.uses', value: /^(collections|redirect|revisions)$/, since: '0.6.0' },
   { field: 'classes.collections', since: '0.6.0' },
   ...['networks', 'internal', 'droppedCapabilities', 'readOnly', 'limits'].flatMap(name => [
     { field: `classes.program.image.container.${name}`, since: '0.5.0' },

@@ -33,6 +33,8 @@ export const hostCapabilities = [
   'isShadow',
   // The host has `ctx.randomBytes` and `ctx.randomUUID`.
   'randomBytes',
+  // `ctx.redirect` ends the method. An older host would run the code behind such a guard.
+  'redirect',
   // In a twin upgrade, each version repeats the commands of the other version. With this capability, the host skips the side effects of the
   // repetition: it does not queue outgoing calls or change timers a second time.
   'repeatedEffects',

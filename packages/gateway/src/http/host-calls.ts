@@ -20,6 +20,7 @@ const neverAborted = new AbortController().signal
  */
 export const headersDroppedFromQueries = new Set([...bodyHeaders, 'if-none-match', 'if-modified-since'])
 const headersDroppedFromFailures = new Set([...bodyHeaders].filter(name => name !== 'content-type'))
+const headersDroppedFromRedirects = new Set([...bodyHeaders, 'location', 'cache-control'])
 
 interface HostResult {
   readonly value: unknown
@@ -91,7 +92,7 @@ export async function awaitHttpResponse(
   contractId?: string
 ): Promise<BufferedResponse> {
   const convert = contractId === undefined ? toSuccessResponse : toTaggedSuccessResponse
-  const { status, headers, body } = await call.then(result => convert(result, method), toFailureResponse)
+  const { status, headers, body } = await call.then(result => convert(result, method), (thrown: unknown) => toFailureResponse(thrown, contractId !== undefined))
   const response = { status, headers: [...headers, 'instar-version', `${version}`], body }
   return contractId === undefined ? response : addFetchClientHeaders(response, contractId)
 }
@@ -107,7 +108,7 @@ function toTaggedSuccessResponse({ value, headers }: HostResult): BufferedRespon
 
 function toSuccessResponse({ value, status, headers }: HostResult, { http }: RoutedMethod): BufferedResponse {
   const passed = omitHeaders(headers, bodyHeaders)
-  // A successful call has a status of 300 or more only if it used `ctx.redirect`.
+  // A successful call has a status of 300 or more only if a bundle of Instar 0.5.0 has used `ctx.redirect`.
   if (status !== undefined && status >= 300) return { status, headers: passed, body: new Uint8Array() }
   if (value === undefined) return { status: http?.status ?? status ?? 204, headers: passed, body: new Uint8Array() }
   return {
@@ -117,11 +118,16 @@ function toSuccessResponse({ value, status, headers }: HostResult, { http }: Rou
   }
 }
 
-function toFailureResponse(thrown: unknown): BufferedResponse {
+function toFailureResponse(thrown: unknown, isFetchClient: boolean): BufferedResponse {
   if (!(thrown instanceof CallError) || thrown.code !== 'Failed') throw thrown
   const { status = 0, headers = [], body } = thrown.detail.http ?? {}
-  if (body === undefined || !areHeadersValid(headers)) return toProblemResponse(thrown)
-  return { status, headers: omitHeaders(headers, headersDroppedFromFailures), body: Buffer.from(body) }
+  // A page cannot read a redirect. So the fetch client gets the location in an error, together with the cookies.
+  const isHiddenRedirect = isFetchClient && thrown.detail.location !== undefined
+  if (body !== undefined && !isHiddenRedirect && areHeadersValid(headers))
+    return { status, headers: omitHeaders(headers, headersDroppedFromFailures), body: Buffer.from(body) }
+  const problem = toProblemResponse(thrown)
+  const kept = isHiddenRedirect ? omitHeaders(headers, headersDroppedFromRedirects) : []
+  return { ...problem, headers: [...problem.headers, ...kept] }
 }
 
 /** Whether all header names and values are valid HTTP. The author's code can put any text into the headers of an `HttpFailed`. */

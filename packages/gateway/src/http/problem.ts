@@ -58,9 +58,10 @@ export function toProblemResponse(error: HttpRejection | CallError): BufferedRes
   const { code, message: detail } = error
   if (!(error instanceof CallError))
     return buildProblemResponse(statusByRejectionCode[error.code], error.headers, { code, detail, executed: 'no' })
-  const { executed, retryAfterMs, served, newest, by, reason, http } = error.detail
-  const fields = { code, detail, executed, served, newest, by, reason }
-  const status = http?.status ?? statusByCallErrorCode[error.code]
+  const { executed, retryAfterMs, served, newest, by, reason, http, location } = error.detail
+  const fields = { code, detail, executed, served, newest, by, reason, location }
+  // A browser would hide a response with the status of a redirect from the page.
+  const status = (location === undefined ? http?.status : undefined) ?? statusByCallErrorCode[error.code]
   // Send neither 503 nor Retry-After if the request may have run, because many clients would retry it automatically.
   if (executed === 'unknown') return buildProblemResponse(status === 503 || status === 422 ? 502 : status, [], fields)
   return buildProblemResponse(

@@ -153,6 +153,8 @@ class RecordedQuery implements SampledRead {
       }
     } catch (thrown) {
       if (!(thrown instanceof CallError) || thrown.code === 'Unreachable' || signal.aborted) throw thrown
+      const { location, http } = thrown.detail
+      if (location !== undefined) return { status: http?.status ?? 303, contentType: '', body: noBytes }
       return {
         status: toProblemResponse(thrown).status,
         contentType: '',

@@ -58,7 +58,8 @@ export async function serveEnvelopedCall(
       last = { status: head?.status, headers: withCacheHeaders(head?.headers.flat() ?? [], read) }
     return encodeValue([last.status, [...last.headers, ...cookies], result] satisfies Result)
   } catch (thrown) {
-    if (read.length === 0 || !(thrown instanceof CallError) || thrown.detail.http === undefined) throw thrown
+    if (!(thrown instanceof CallError) || thrown.detail.http === undefined) throw thrown
+    if (read.length === 0 && thrown.detail.location === undefined) throw thrown
     // Proxies also cache some error responses, such as 404, so these need cache headers too.
     const rejection = { ...thrown.detail.http, headers: withCacheHeaders(thrown.detail.http.headers, read) }
     throw new CallError(thrown.code, { ...thrown.detail, http: rejection })

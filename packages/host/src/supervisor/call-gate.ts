@@ -282,7 +282,7 @@ export class CallGate {
 
   /** If an earlier host may have run the call, the final error must not say that the call was not executed. */
   #withExecutionStatus(call: PendingCall, error: CallError): CallError {
-    if (call.executed === 'no' || error.detail.executed === 'unknown' || error.detail.isStored === true) return error
+    if (call.executed === 'no' || error.detail.executed !== 'no' || error.detail.isStored === true) return error
     return new CallError(error.code, { ...error.detail, executed: 'unknown' })
   }
 

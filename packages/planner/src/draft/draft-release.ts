@@ -21,6 +21,7 @@ import type { PeerStatus } from '@instar/node/control'
 import { listAuthorQuestionsAboutRetiringVersions } from './affected-callers.js'
 import { draftUpgrade, type ReleaseDraft } from './draft-upgrade.js'
 import { assertNoDroppedOptions } from './dropped-options.js'
+import { explainRedirects } from './redirects.js'
 import {
   assertNoTransformOutsideStableChannel,
   findSkippedOrRepeatedTransforms,
@@ -124,7 +125,8 @@ export function draftRelease(
       ...listVolumeQuestions(draft, choices),
       ...listAuthorQuestionsAboutMigrationSteps(draft.log, choices, code[0]?.builtProgram?.shipped)
     ]
-    return runFinalDraftChecks({ ...draft, hints: [...hints, ...draft.hints] }, questions, choices, status)
+    const redirects = await explainRedirects(draft, context.published)
+    return runFinalDraftChecks({ ...draft, hints: [...hints, ...draft.hints, ...redirects] }, questions, choices, status)
   })
 }
 

@@ -160,13 +160,14 @@ export const generatedProgramClassName = 'Program'
 /** Strips the upgrade code from a module and keeps only its new class, so that the module can be released as a patch. */
 export function stripUpgradeCode(module: BuiltClass): BuiltClass {
   const { newClass, contract, state, config, uses, options, turnedOff, assets, transformHash } = module.facts
-  const { collections, hasUntypedData } = module.facts
+  const { collections, hasUntypedData, afterRedirect } = module.facts
   const facts = {
     kind: 'class',
     newClass,
     contract,
     state,
     ...omitUndefined({ config, uses, options, turnedOff, assets, transformHash, collections, hasUntypedData }),
+    ...omitUndefined({ afterRedirect }),
     transform: 'none',
     compatible: false
   } as const

@@ -1,6 +1,7 @@
 import { CallError, isCallErrorCode, isHttpErrorResponse, omitUndefined, parseBoundedJson } from '@instar/core'
 
-const failureBytesMax = 16 * 1024
+/** The largest error is a redirect, which carries all response headers of a class. */
+const failureBounds = { bytesMax: 64 * 1024, depthMax: 3, itemsMax: 8192 }
 const textCharactersMax = 1000
 
 /**
@@ -20,9 +21,9 @@ export function encodeCallError(error: CallError): Uint8Array {
 
 /** Decodes a call error. Never throws: malformed bytes and unknown error codes become `Failed` with `executed: unknown`. */
 export function decodeCallError(payload: Uint8Array): CallError {
-  const json = parseBoundedJson(payload, { bytesMax: failureBytesMax, depthMax: 3, itemsMax: 64 })
+  const json = parseBoundedJson(payload, failureBounds)
   const fields = json.verdict === 'accept' && isRecord(json.value) ? json.value : {}
-  const { code, message, executed, isStored, retryAfterMs, served, newest, by, reason, http } = fields
+  const { code, message, executed, isStored, retryAfterMs, served, newest, by, reason, http, location } = fields
   const text =
     typeof message === 'string' ? message.slice(0, textCharactersMax) : 'the peer sent an error that cannot be read'
   if (typeof code !== 'string' || !isCallErrorCode(code)) {
@@ -31,13 +32,14 @@ export function decodeCallError(payload: Uint8Array): CallError {
   }
   return new CallError(code, {
     message: text,
-    executed: executed === 'no' ? 'no' : 'unknown',
+    executed: executed === 'no' || executed === 'yes' ? executed : 'unknown',
     ...omitUndefined({
       isStored: isStored === true ? (true as const) : undefined,
       retryAfterMs: isCount(retryAfterMs) ? retryAfterMs : undefined,
       served: isRange(served) ? served : undefined,
       newest: isCount(newest) ? newest : undefined,
       http: isHttpErrorResponse(http) ? http : undefined,
+      location: typeof location === 'string' ? location : undefined,
       by: isCount(by) ? by : undefined,
       reason: typeof reason === 'string' ? reason.slice(0, textCharactersMax) : undefined
     })

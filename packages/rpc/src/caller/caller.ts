@@ -314,7 +314,8 @@ class RetriedCall<T> {
     const error = this.#selectErrorToReport(last)
     this.#request?.end()
     this.#counters.failed++
-    if (this.#retries === 0 && error.detail.executed === this.#executed) return error
+    const { executed } = error.detail
+    if (executed === 'yes' || (this.#retries === 0 && executed === this.#executed)) return error
     const message =
       this.#retries === 0 ? error.message : `given up after ${this.#retries + 1} attempts: ${error.message}`
     return new CallError(error.code, { ...error.detail, message, executed: this.#executed })

@@ -1,6 +1,6 @@
 import { CallError, isTimerCaller } from '@instar/core'
 import { contractMethodName, decodeValue, encodeValue, openSessionMethodName } from '../codec/index.js'
-import type { HostCallRequest, HostLog, HostRuntimeStats } from '../host-types.js'
+import type { EncodedCallResult, HostCallRequest, HostLog, HostRuntimeStats } from '../host-types.js'
 import { CommandRunner } from './command-runner.js'
 import { describeServedContract, resolveCallTarget } from './dispatch.js'
 import { formatFacadeName, type Facade, type FacadeMethod } from '../code/facade.js'
@@ -9,6 +9,7 @@ import { FlowRunner } from './flow.js'
 import type { SerialCommandQueue } from '../state/command-queue.js'
 import { createSession, type HostComponents, type RequestEnvironment } from './request-environment.js'
 import { HostQueryRunner } from './query.js'
+import { toRedirectError } from './redirect.js'
 
 /** Runs each call of a host as a query, a command or a flow. */
 export class CallRunner {
@@ -38,7 +39,8 @@ export class CallRunner {
     if (request.http?.isForeign === true && method.kind !== 'query') assertUsesNoHeaders(serving)
     try {
       if (isTimerCaller(request.caller)) return await this.#runTimer(serving, facade, method, request)
-      const result = await this.#byKind[method.kind].run(serving, facade, method, request)
+      const result: EncodedCallResult = await this.#byKind[method.kind].run(serving, facade, method, request)
+      if (result.head?.endsMethod === true) throw toRedirectError(result.head, method.kind, request.http !== undefined)
       // Encode the response for a gRPC caller here in the host, because only the author's bundle has the encoder.
       const side = request.http && method.grpc?.response
       return side === undefined ? result : encodeValue(side.encode(decodeValue(result)))

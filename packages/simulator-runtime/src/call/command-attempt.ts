@@ -83,10 +83,11 @@ export class CommandAttempt {
         undefined,
         encode
       )
+      if (scope.redirected !== undefined) return scope.redirected.toResult()
       this.#assertComplete(facade)
       return scope.attachResponseHead(result ?? (await encode(value)))
     } catch (thrown) {
-      return this.#toError(thrown, facade ?? this.#init.facade)
+      return scope.redirected?.toResult() ?? this.#toError(thrown, facade ?? this.#init.facade)
     } finally {
       this.end('the request has been answered')
     }

@@ -34,6 +34,7 @@ export interface RequestScope extends DelegateCallRunner, ProgramContext {
   timersFor(facade: Facade): StagedTimers
   header(facade: Facade, name: string): string | undefined
   headersFor(facade: Facade, member: string): StagedResponseHeaders | undefined
+  redirect(facade: Facade, url: string, status: number | undefined): void
   readonly externalCalls: Pick<ExternalCallManager, 'createPeerStub' | 'createSendStub' | 'createSelfStub'>
 }
 
@@ -92,8 +93,9 @@ export class FacadeContext implements SimulationContext<Contract>, ProgramContex
     this.#scope.headersFor(this.#facade, 'ctx.setHeader')?.set(name, value, this.#facade.prefix)
   }
 
-  redirect(url: string, status?: number): void {
-    this.#scope.headersFor(this.#facade, 'ctx.redirect')?.redirect(url, status, this.#facade.prefix)
+  redirect(url: string, status?: number): never {
+    // This call returns only in a bundle of Instar 0.5.0.
+    return this.#scope.redirect(this.#facade, url, status) as never
   }
 
   members(contract: Contract, options?: { readonly group?: string }): readonly Member[] {

@@ -27,6 +27,7 @@ import {
 import type { HostQueryRunner } from './query.js'
 import type { FlowStepContext } from './external-calls.js'
 import { StagedResponseHeaders } from './headers.js'
+import { Redirect } from './redirect.js'
 import { DeniedStateAccess } from '../state/request-access.js'
 import { WriteLayer } from '../state/write-layer.js'
 import { encodeMethodResult, validateMethodResult } from '../code/validate.js'
@@ -80,8 +81,8 @@ export class FlowRunner {
     }
     const calls = new PendingFlowCalls()
     const scope = createFlowScope(this.#requests.createScopeOptions(request, remainingMs), calls)
-    const steps = this.#createSteps(serving, request, scope, calls)
-    const flow = new FlowExecution({ serving, facade, method, args, permit, scope, steps, lateCalls: this.#lateCalls })
+    const steps = this.#createSteps(serving, request, scope, calls, redirect => flow.endWithRedirect(redirect))
+    const flow: FlowExecution = new FlowExecution({ serving, facade, method, args, permit, scope, steps, lateCalls: this.#lateCalls })
     this.#inFlight.add(flow)
     const abandon = (): void => {
       // Abort the flow only if it has no session. A flow with a session keeps running, because the caller can still fetch its result by retrying.
@@ -149,7 +150,8 @@ export class FlowRunner {
     serving: HostComponents,
     flow: HostCallRequest,
     { remainingMs, members }: RequestExecutionInit['scope'],
-    calls: PendingFlowCalls
+    calls: PendingFlowCalls,
+    onRedirect: (redirect: Redirect) => void
   ): Omit<FlowStepContext, 'begin'> {
     const { commands, queries, onError } = this.#runners
     const { version, caller, hops = 0, trail = '', traceparent } = flow
@@ -193,7 +195,10 @@ export class FlowRunner {
             step
           )
           if (answer.head !== undefined) headers.adopt(answer.head)
-          return decodeValue(answer)
+          if (answer.head?.endsMethod !== true) return decodeValue(answer)
+          const redirect = new Redirect(headers.toFinalHead())
+          onRedirect(redirect)
+          throw redirect
         } catch (error) {
           onError(error, facade, method)
           throw error
@@ -262,6 +267,11 @@ class FlowExecution {
     this.#scope.externalCalls.notifyStop(why)
   }
 
+  /** Ends the flow because one of its steps has redirected. No further step can begin. */
+  endWithRedirect(redirect: Redirect): void {
+    this.#scope.endWithRedirect(redirect)
+  }
+
   get #executed(): 'no' | 'unknown' {
     return this.#begun === undefined ? 'no' : 'unknown'
   }
@@ -271,12 +281,10 @@ class FlowExecution {
     try {
       const valid = args()
       const value = await this.#scope.execute(facade, method, valid instanceof Promise ? await valid : valid)
-      this.#respond(
-        this.#scope.attachResponseHead(
-          encodeMethodResult(facade, method, await validateMethodResult(facade, method, value))
-        )
-      )
+      const result = encodeMethodResult(facade, method, await validateMethodResult(facade, method, value))
+      this.#respond(this.#scope.redirected?.toResult() ?? this.#scope.attachResponseHead(result))
     } catch (thrown) {
+      if (this.#scope.redirected !== undefined) return this.#respond(this.#scope.redirected.toResult())
       const error = authorErrorToCallError(thrown, bypassInterceptor(facade), method.name)
       if (this.#scope.isAborted && !this.#hasEnded) {
         this.abort(executed => createUpgradingError(`${error.detail.message}; this host stops`, executed))

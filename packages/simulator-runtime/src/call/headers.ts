@@ -73,6 +73,11 @@ export class StagedResponseHeaders {
     this.#staged.push({ name: 'location', value, status, owner })
   }
 
+  /** Returns the head with which a staged redirect ends the method. @throws RangeError if the headers exceed the size limit */
+  toFinalHead(): HttpResponseHead {
+    return { ...(this.toResponseHead() as HttpResponseHead), endsMethod: true }
+  }
+
   /** Adds the response headers that a successful step of a flow has set. */
   adopt({ status, headers }: HttpResponseHead): void {
     for (const [name, value] of headers) this.#staged.push({ name, value, status, owner: '' })

@@ -174,7 +174,9 @@ export function wrapPeerCallError(
 ): unknown {
   // Pass on `TooManyHops` unchanged. Otherwise every peer in a call loop would add its own text to the message.
   if (!(error instanceof CallError) || error.code === 'TooManyHops') return error
-  const { executed, message } = error.detail
+  const { message } = error.detail
+  // A redirect of the other peer does not say how far the current call has run.
+  const executed = error.detail.executed === 'no' ? 'no' : 'unknown'
   const reason = `${contract.name}.${name} of peer ${peer} failed with ${error.code}: ${message}`
   const failed = new CallError('Failed', { message: `${facade.className}: ${reason}`, reason, executed })
   return Object.assign(failed, { cause: error })

@@ -141,16 +141,22 @@ export class QueryExecution {
         await this.#rerunWithoutFailed(facade, failures)
         return
       }
-      this.#settle.resolve(this.#scope.attachResponseHead(bytes))
-      this.#end()
+      this.#resolve(this.#scope.redirected?.toResult() ?? this.#scope.attachResponseHead(bytes))
     } catch (error) {
       if (this.#scope.failures.length > 0) {
         await this.#rerunWithoutFailed(facade, failures)
         return
       }
+      if (this.#scope.redirected !== undefined) return this.#resolve(this.#scope.redirected.toResult())
       const answer = authorErrorToCallError(error, facade, method.name)
       this.abort(this.#scope.isAborted ? createUpgradingError(`${answer.detail.message}; this host stops`) : answer)
     }
+  }
+
+  #resolve(result: Uint8Array): void {
+    if (this.#hasEnded) return
+    this.#settle.resolve(result)
+    this.#end()
   }
 
   /** Reports that the simulation object which intercepts calls to the object has failed. Then runs the query again without that interceptor (§7). */

@@ -3,6 +3,7 @@ import type { GrpcDefinition } from '../contract/grpc.js'
 import type { HttpRoute } from '../contract/route-url.js'
 import type { ConfigResolver } from '../code/config-resolver.js'
 import type { MembershipSnapshot } from '../members.js'
+import type { ByteKey } from '../state/write-layer.js'
 import { toStagedCallPrefix, type StagedOutboxCalls } from '../outbox/outbox-call.js'
 import type { ProgramClient } from './program-client.js'
 import type { StateAccess } from '../state/access.js'
@@ -29,7 +30,8 @@ import { ExternalCallManager, type ExternalCallManagerInit } from './external-ca
 import { assertHeadersOptionDeclared, normaliseHeaderName, StagedResponseHeaders } from './headers.js'
 import type { EncodedCallResult } from '../host-types.js'
 import type { RandomStream } from './random-stream.js'
-import { createDefensiveCopy, runShadowMethods, type ShadowMethodRun } from './shadows.js'
+import { Redirect } from './redirect.js'
+import { createDefensiveCopy, runShadowMethods, type CommandToMirror, type ShadowMethodRun } from './shadows.js'
 import { AttemptFailed, createSimulationFailure, type SimulationFailure } from '../code/served-version-registry.js'
 
 export interface CallScopeInit extends ExternalCallManagerInit, Pick<RequestScope, 'caller' | 'id' | 'members'> {
@@ -68,6 +70,8 @@ const responseMarginMs = 100
 export class CallScope implements RequestScope {
   readonly access: StateAccess & RequestAccess
   readonly failures: SimulationFailure[] = []
+  /** The redirect that has ended the request. It replaces whatever the author's code returns or throws afterwards. */
+  redirected: Redirect | undefined
   readonly #init: Omit<CallScopeInit, keyof ScopeRole>
   readonly #role: ScopeRole
   /** The instances of the author's classes, one for each version that takes part in the request. */
@@ -87,6 +91,10 @@ export class CallScope implements RequestScope {
   #timers: StagedTimers | undefined
   #headers: StagedResponseHeaders | undefined
   #touchedFiles = false
+  /** The number of unfinished commands that simulation objects have called on their delegates. */
+  #nestedCommands = 0
+  /** True once the redirected command has been mirrored to all versions beyond the simulation object that called it. */
+  #isRedirectMirrored = false
   #endReason: string | undefined
 
   constructor(init: Omit<CallScopeInit, keyof ScopeRole>, role: ScopeRole) {
@@ -187,6 +195,43 @@ export class CallScope implements RequestScope {
     return kind === 'shadow' || kind === 'view' ? undefined : (this.#headers ??= new StagedResponseHeaders())
   }
 
+  /** Ends the request with a redirect, and throws. For the code of Instar 0.5.0, it only sets the response's status and location. */
+  redirect(facade: Facade, url: string, status: number | undefined): void {
+    const headers = this.headersFor(facade, 'ctx.redirect') ?? new StagedResponseHeaders()
+    const { endsAtRedirect } = this.#role.shadow?.listener.blamed ?? facade
+    // The redirect would commit half of that work.
+    if (endsAtRedirect === true && this.#role.kind === 'command' && this.access.underWay > this.#nestedCommands) {
+      const error = createOutOfContractError(facade, 'ctx.redirect', 'a clear was still running: await it first')
+      this.access.revoke(() => error)
+      throw error
+    }
+    headers.redirect(url, status, facade.prefix)
+    if (endsAtRedirect !== true) return
+    const redirect = new Redirect(headers.toFinalHead())
+    // A shadow method reads another version with several queries in one scope. A redirect ends only one of them.
+    if (this.#role.kind === 'view') throw redirect
+    if (this.#role.kind === 'command') this.#discardWritesOfTurnedAwayCall(facade)
+    this.endWithRedirect(redirect)
+    throw redirect
+  }
+
+  /** Ends the request with its own redirect, or with that of a step of its flow. Any later use of its `ctx` throws. */
+  endWithRedirect(redirect: Redirect): void {
+    if (this.#endReason !== undefined) return
+    this.redirected = redirect
+    this.end(redirect.message, { keepAccess: this.#role.kind === 'query' })
+  }
+
+  /**
+   * A simulation object may write before it forwards a call. If its delegate then redirects without a write, as a guard does, the call must
+   * change nothing.
+   */
+  #discardWritesOfTurnedAwayCall({ ownPrefixes, ownAndOuterPrefixes }: Facade): void {
+    const { entries } = (this.access as CommandStateAccess).layer
+    const outer = ownAndOuterPrefixes.slice(ownPrefixes.length)
+    if ([...entries.keys()].every(key => isKeyOfVersions(key, outer))) entries.clear()
+  }
+
   /** Attaches the response headers that the request has set to its encoded result. @throws RangeError if they are too large */
   attachResponseHead(answer: Uint8Array): EncodedCallResult {
     const head = this.#headers?.toResponseHead()
@@ -233,9 +278,9 @@ export class CallScope implements RequestScope {
    * @param options `keepAccess` leaves the state access open, so that the request can be rerun
    */
   end(why: string, options: { readonly keepAccess?: boolean } = {}): void {
+    if (options.keepAccess !== true) this.access.revoke(() => new RequestOver(why))
     if (this.#endReason !== undefined) return
     this.#endReason = why
-    if (options.keepAccess !== true) this.access.revoke(() => new RequestOver(why))
     this.#externalCalls?.end(why)
   }
 
@@ -300,7 +345,10 @@ export class CallScope implements RequestScope {
     maker?: Facade,
     beforeShadows?: (result: unknown) => Promise<unknown>
   ): unknown {
-    const isShadowed = method.kind === 'command' && facade.shadowedBy.some(each => each.facade !== maker)
+    // The simulation object that makes the call needs its shadow method only after a redirect.
+    const isShadowed =
+      method.kind === 'command' &&
+      facade.shadowedBy.some(each => each.facade !== maker || facade.endsAtRedirect === true)
     return isShadowed ? this.#withShadows(facade, method, args, maker, beforeShadows) : this.#run(facade, method, args)
   }
 
@@ -311,14 +359,45 @@ export class CallScope implements RequestScope {
     maker: Facade | undefined,
     beforeShadows: ((result: unknown) => Promise<unknown>) | undefined
   ): Promise<unknown> {
-    const mark = (this.access as CommandStateAccess).mark()
+    const access = this.access as CommandStateAccess
+    const mark = access.mark()
     const draws = { offset: this.#randomStream?.offset ?? 0, streams: [] }
     const asGiven = createDefensiveCopy(args)
-    const result = await this.#run(facade, method, args)
+    let result: unknown
+    try {
+      result = await this.#run(facade, method, args)
+    } catch (thrown) {
+      if (this.redirected === undefined) throw thrown
+    }
+    const command = { facade, method, args: asGiven, result, access, mark, draws }
+    if (this.redirected !== undefined) {
+      await this.#mirrorRedirectedCommand(command, maker, this.redirected)
+      throw this.redirected
+    }
+    if (facade.shadowedBy.every(each => each.facade === maker)) return result
     if (beforeShadows !== undefined) await beforeShadows(result)
     else await validateMethodResult(facade, method, result)
-    await runShadowMethods(this, { facade, method, args: asGiven, result, mark, draws }, maker)
+    await runShadowMethods(this, command, maker)
     return result
+  }
+
+  /** Mirrors the writes that a command has made before its redirect. Without writes, a guard has turned the caller away, and no shadow runs. */
+  async #mirrorRedirectedCommand(
+    command: CommandToMirror,
+    maker: Facade | undefined,
+    { location }: Redirect
+  ): Promise<void> {
+    const { facade, mark } = command
+    const access = command.access.reopen()
+    const keys = [...access.layer.entries.keys()]
+    if (this.#isRedirectMirrored || keys.length === 0 || access.mark() === mark) return
+    // The redirect has also ended the calling simulation object. If that object has not updated its state yet, its shadow method does so.
+    const isMakerBehind =
+      maker !== undefined &&
+      facade.shadowedBy.some(each => each.facade === maker) &&
+      !keys.some(key => isKeyOfVersions(key, maker.ownPrefixes))
+    this.#isRedirectMirrored = isMakerBehind
+    await runShadowMethods(this, { ...command, result: undefined, location, access }, isMakerBehind ? undefined : maker)
   }
 
   #run(given: Facade, method: FacadeMethod, args: readonly unknown[]): unknown {
@@ -346,6 +425,7 @@ export class CallScope implements RequestScope {
       return result
     } catch (error) {
       if (
+        this.redirected !== undefined ||
         isDeliberateFailure(error) ||
         this.isOutboxFull(error) ||
         (typeof error === 'object' && error !== null && this.#thrown?.has(error) === true)
@@ -422,6 +502,7 @@ export class CallScope implements RequestScope {
   ): Promise<unknown> {
     const access = this.access as CommandStateAccess
     access.begin()
+    this.#nestedCommands++
     const previous = this.#busy[delegate.id]
     const { promise, resolve } = Promise.withResolvers<undefined>()
     this.#busy[delegate.id] = promise
@@ -430,10 +511,12 @@ export class CallScope implements RequestScope {
     try {
       if (previous !== undefined) await previous
       const args = valid instanceof Promise ? await valid : valid
+      this.#assertNotEnded()
       mark = access.mark()
       headersMark = this.#headers?.mark() ?? 0
       return await this.execute(delegate, method, args, maker)
     } catch (error) {
+      if (this.redirected !== undefined) throw error
       // Undo the failed command's writes. Keep the writes that the calling simulation object has made in the meantime.
       const kept = maker?.ownAndOuterPrefixes ?? []
       if (mark !== undefined) access.rollBack(mark, [...kept, ...kept.map(toStagedCallPrefix)])
@@ -441,6 +524,7 @@ export class CallScope implements RequestScope {
       throw error
     } finally {
       access.end()
+      this.#nestedCommands--
       if (this.#busy[delegate.id] === promise) this.#busy[delegate.id] = undefined
       resolve(undefined)
     }
@@ -453,4 +537,9 @@ export class CallScope implements RequestScope {
     this.#instances[facade.id] = made
     return made
   }
+}
+
+/** Whether a key belongs to the state, the queued calls or the timers of the versions with these key prefixes. */
+function isKeyOfVersions(key: ByteKey, prefixes: readonly ByteKey[]): boolean {
+  return prefixes.some(prefix => key.startsWith(prefix) || key.startsWith(toStagedCallPrefix(prefix)))
 }

@@ -8,6 +8,7 @@ import {
 } from '../code/served-version-registry.js'
 import { validateWithSchema } from '../code/validate.js'
 import type { RandomStream } from './random-stream.js'
+import type { Redirect } from './redirect.js'
 
 /**
  * A command to apply to the states of other versions, together with its arguments and result. At first, this is the command that really
@@ -18,6 +19,9 @@ export interface CommandToMirror {
   readonly method: FacadeMethod
   readonly args: readonly unknown[]
   readonly result: unknown
+  /** The URL, if a redirect has ended the command. */
+  readonly location?: string
+  readonly access: CommandStateAccess
   /** The savepoint in the request's write log from just before this command ran. */
   readonly mark: number
   readonly draws: SharedRandomState
@@ -41,7 +45,7 @@ export interface ShadowMethodRun {
 }
 
 export interface ShadowMethodScope extends DelegateCallRunner {
-  readonly access: unknown
+  readonly redirected: Redirect | undefined
   /** True if the author's method has returned, but an operation that it started is still running. */
   readonly underWay: boolean
   hasFailed(facade: Facade): boolean
@@ -91,8 +95,9 @@ export async function runShadowMethods(
       continue
     }
     if (next.length === 0) continue
+    const { access, mark, draws } = call
     for (const equivalent of answer)
-      await runShadowMethods(scope, { ...equivalent, facade, mark: call.mark, draws: call.draws }, call.facade)
+      await runShadowMethods(scope, { ...equivalent, facade, access, mark, draws }, call.facade)
   }
 }
 
@@ -119,11 +124,12 @@ async function runShadowMethod(
   const { facade, blamed } = listener
   const name = `$${call.method.name}`
   const run = listener.shadows.get(call.method.name)
-  const own = scope.createChildScope('shadow', new ShadowMethodStateAccess(scope.access as CommandStateAccess), {
+  const own = scope.createChildScope('shadow', new ShadowMethodStateAccess(call.access), {
     listener,
     draws: call.draws
   })
   const command = new ShadowedCommand(scope, call)
+  const mark = call.access.mark()
   let failure: SimulationFailure
   try {
     if (run === undefined) throw new TypeError('the shadow is missing')
@@ -132,12 +138,18 @@ async function runShadowMethod(
       facade,
       given instanceof Promise ? await scope.withTimeLimit(given, blamed) : given
     )
+    if (own.redirected !== undefined) throw own.redirected
     if (own.underWay || command.underWay) {
       throw new TypeError('it returned while an operation that it had started was still running')
     }
     return answer
   } catch (error) {
-    failure = createSimulationFailure(blamed, name, error)
+    // A twin that repeats a command ends at the same redirect, and then cannot return its calls. But if only the twin turns the caller
+    // away, its state misses the command's writes.
+    const isTurnedAway = call.location === undefined && call.access.mark() === mark && mark > call.mark
+    if (own.redirected !== undefined && !isTurnedAway) return 'opaque'
+    const cause = own.redirected && new TypeError('it has redirected, and has not mirrored the writes of the command')
+    failure = createSimulationFailure(blamed, name, cause ?? error)
   } finally {
     own.end(shadowEndedReason)
     command.end()
@@ -153,6 +165,7 @@ async function runShadowMethod(
 class ShadowedCommand {
   readonly args: readonly unknown[]
   readonly result: unknown
+  readonly location: string | undefined
   readonly #scope: ShadowMethodScope
   readonly #call: CommandToMirror
   #before: ShadowMethodScope | undefined
@@ -162,6 +175,7 @@ class ShadowedCommand {
   constructor(scope: ShadowMethodScope, call: CommandToMirror) {
     this.args = createDefensiveCopy(call.args)
     this.result = createDefensiveCopy(call.result)
+    this.location = call.location
     this.#scope = scope
     this.#call = call
   }
@@ -189,7 +203,7 @@ class ShadowedCommand {
   #view(mark?: number): ShadowMethodScope {
     const made = this.#scope.createChildScope(
       'view',
-      new ReadOnlyStateAccess(this.#scope.access as CommandStateAccess, mark)
+      new ReadOnlyStateAccess(this.#call.access, mark)
     )
     if (this.#ended) made.end(shadowEndedReason)
     return made

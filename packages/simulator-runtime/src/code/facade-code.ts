@@ -75,6 +75,7 @@ export function buildObjectCode(definition: BundleDefinition, plan: HostPlan): F
   const { revision, version, contractId, isExtension } = plan.object
   const place = {
     usesHeaders: code.headers,
+    endsAtRedirect: code.endsAtRedirect,
     isExtension,
     revision,
     version,
@@ -161,6 +162,7 @@ export function buildSimulationCode(
     role,
     model,
     usesHeaders: upgrade.headers,
+    endsAtRedirect: upgrade.endsAtRedirect,
     interceptorRevision: undefined
   }
   const config = code.config ?? upgrade.to.config

@@ -58,6 +58,8 @@ export interface FacadeCode {
   readonly isProgram: boolean
   /** Whether the code may read and set HTTP headers. */
   readonly usesHeaders?: boolean | undefined
+  /** Whether `ctx.redirect` ends the method. It does not in a bundle of Instar 0.5.0. */
+  readonly endsAtRedirect?: boolean | undefined
   /** The validator of the operator's configuration. Its output becomes `ctx.config`. */
   readonly config: ClassDefinition['config']
   /**
@@ -119,6 +121,8 @@ export interface Facade extends FacadeCode {
   readonly prefix: ByteKey
   /** The collections and their indexes in this version's state. */
   readonly mounted: readonly MountedCollection[]
+  /** The key prefixes of this version's state and indexes. */
+  readonly ownPrefixes: readonly ByteKey[]
   /** The key prefixes of this version's state and indexes, plus those of all simulation objects that forward their calls through this version. */
   readonly ownAndOuterPrefixes: readonly ByteKey[]
   /** The neighbouring versions that mirror each command of this version in their own state (§7). */
@@ -160,6 +164,7 @@ export function createFacade(
     viewFor: request => createDelegateStub(facade, undefined, request),
     prefix,
     mounted: mountCollections(code.collections, prefix, indexes),
+    ownPrefixes,
     ownAndOuterPrefixes: [...ownPrefixes],
     shadowedBy: []
   }

@@ -57,12 +57,13 @@ export interface ObjectContext<Config = unknown, Collections = NoCollections> {
    */
   setHeader(name: string, value: string): void
   /**
-   * Redirects an HTTP caller to this URL. The rules of {@link setHeader} apply. The redirect does not end the running method. Subscribers
-   * and non-HTTP callers still receive that method's result.
+   * Ends the call with a redirect to this URL. The writes and headers from before the redirect are kept. This method throws. If the class
+   * catches the exception, its later writes and its result are discarded. A caller that cannot follow a redirect gets the error `Failed`
+   * with `location`. The class must declare `headers: true`.
    *
    * @param status default: 303, after which a browser loads the URL with GET
    */
-  redirect(url: string, status?: 301 | 302 | 303 | 307 | 308): void
+  redirect(url: string, status?: 301 | 302 | 303 | 307 | 308): never
   /**
    * Returns the members that run the contract's class, at any version, sorted by id. The list includes members that are down. It also
    * includes this peer, if this peer runs the class. The list stays the same during a request: in all versions, and in all steps of a flow.

@@ -83,6 +83,8 @@ export interface ClassDefinition<C extends Contract = Contract, Collections = Co
   readonly readEntry?: ReadEntry
   /** See {@link ClassOptions.headers}. */
   readonly headers?: true
+  /** Present if `ctx.redirect` ends a method. The classes of Instar 0.5.0 lack this field, and run on after a redirect. */
+  readonly endsAtRedirect?: true
   /** See {@link MemberOptions}. */
   readonly onMembersChanged?: string
   /** Present if the state is stored in files, as it is for a program. Only the build reads this field. */
@@ -123,7 +125,7 @@ export function defineClass<
     ...(assets !== undefined && { assets: { folder: assets, callSite: new Error('assets') } }),
     ...(turnedOff.length > 0 && { turnedOff }),
     contract,
-    ...(options.headers === true && { headers: true }),
+    ...(options.headers === true && { headers: true, endsAtRedirect: true }),
     implementation: implementation as ClassDefinition['implementation'],
     ...omitUndefined({
       config,

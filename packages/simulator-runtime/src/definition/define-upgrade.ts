@@ -198,6 +198,8 @@ export interface UpgradeDefinition<From extends Contract = Contract, To extends 
   readonly calls?: readonly DeclaredCall[]
   /** Present if the simulation objects may use HTTP headers. They may if the old or the new class uses headers. */
   readonly headers?: true
+  /** See {@link ClassDefinition.endsAtRedirect}. */
+  readonly endsAtRedirect?: true
   /** Converts the whole state at once. At most one of `transform`, `entries` and `map` is present. */
   readonly transform?: Transform
   readonly entries?: EntriesTransform
@@ -243,7 +245,8 @@ export function defineUpgrade<
   const losses = omitUndefined({ drops: init.drops, loses: init.loses })
   const old = twin === undefined ? undefined : oldClass
   const calls = [...new Set([to, old, init].flatMap(each => each?.calls ?? []))]
-  const ofClasses = omitUndefined({ headers: to.headers ?? oldClass.headers, oldCollections: oldClass.collections })
+  const { headers, endsAtRedirect } = to.headers ? to : oldClass
+  const ofClasses = omitUndefined({ headers, endsAtRedirect, oldCollections: oldClass.collections })
   const ends = { instar: 'upgrade', format: 1, from, to, calls, ...verify, ...health, ...losses, ...ofClasses } as const
   if (twin !== undefined) {
     return {

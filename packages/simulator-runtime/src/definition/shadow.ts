@@ -14,6 +14,8 @@ export interface Shadowed<Delegate extends Contract, M extends CommandNames<Dele
   /** The validated arguments of the command. */
   readonly args: ArgumentsOf<StandardSchemaV1.InferOutput<Delegate['methods'][M]['input']>>
   readonly result: ResultOf<Delegate, M>
+  /** The URL, if a redirect has ended the command after a write. The command then has no result, so `result` is undefined. */
+  readonly location?: string | undefined
   readonly before: DelegateOf<QueriesOf<Delegate>>
   readonly after: DelegateOf<QueriesOf<Delegate>>
 }

@@ -21,6 +21,8 @@ export type SendVerdict = 'delivered' | 'refused' | 'retry' | 'retryOnce' | 'ren
  */
 export function classifySendError(thrown: unknown, maybeRan: boolean): SendVerdict {
   if (!(thrown instanceof CallError)) return 'retry'
+  // The command has ended with a redirect.
+  if (thrown.detail.executed === 'yes') return 'delivered'
   const isDisallowedForNow = thrown.code === 'Disallowed' && mayBeFixedByCodeChange(thrown)
   // The call has failed in code that the receiver may still replace. If the call has certainly had no effect, park it until the receiver's
   // trial ends. If an earlier attempt may have run, retry with the same sequence number instead, until the receiver returns the outcome

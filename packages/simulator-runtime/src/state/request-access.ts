@@ -84,7 +84,7 @@ interface UndoEntry {
 
 /** The database access of a command. It sees its own writes and those of all earlier commands, including writes not yet stored (§9). */
 export class CommandStateAccess extends RevocableAccess implements StateAccess {
-  readonly layer = new WriteLayer()
+  readonly layer: WriteLayer
   readonly #store: StateStore
   /**
    * Earlier values of keys that this command has written. They are needed to roll back a part of the command. Absent until the first call
@@ -92,9 +92,17 @@ export class CommandStateAccess extends RevocableAccess implements StateAccess {
    */
   #undo: UndoEntry[] | undefined
 
-  constructor(store: StateStore) {
+  constructor(store: StateStore, layer = new WriteLayer()) {
     super()
     this.#store = store
+    this.layer = layer
+  }
+
+  /** Returns another access to the same writes and savepoints. It stays open if this access is revoked. */
+  reopen(): CommandStateAccess {
+    const reopened = new CommandStateAccess(this.#store, this.layer)
+    reopened.#undo = this.#undo
+    return reopened
   }
 
   read(key: ByteKey): Buffer | undefined {
