@@ -342,8 +342,21 @@ export interface HttpExchange {
   readonly isForeign?: boolean | undefined
   /** Called when the class reads a request header. The response then depends on that header. */
   onRead?(name: string): void
+  /** Present if a retry may get this call's stored outcome only with the same values of the headers that the class has read. */
+  readonly binding?: HeaderBinding | undefined
   /** Passes the status and headers (such as cookies) of a program's successful HTTP response on to the caller. */
   answered(verb: string, status: number, headers: HttpFailed['headers']): void
+}
+
+/** The names of the request headers that a class has read, and a hash of their values. */
+export type HeadersDigest = readonly [names: readonly string[], hash: string]
+
+/** Binds a stored outcome to the request headers that its command or flow has read. */
+export interface HeaderBinding {
+  /** Returns the digest to store with the outcome, or undefined if the class has read no header. */
+  digest(): HeadersDigest | undefined
+  /** Whether this request has the same values of those headers. */
+  matches(stored: HeadersDigest): boolean
 }
 
 /** The progress of building a new state. */

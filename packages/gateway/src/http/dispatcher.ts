@@ -188,9 +188,13 @@ export class HttpDispatcher {
       throw new CallError('Disallowed', { message: 'Only the running version of a program can open a WebSocket.' })
     const args = extractMethodArguments(exchange.head, method, await exchange.readAll(limits.jsonBytesMax))
     const plain = createCallHeader(target, method.name, limits.callMs)
-    const header = keyed?.session === undefined ? plain : { ...plain, ...keyed, seq: 1, doneBelow: 1 }
+    const header =
+      keyed?.session === undefined
+        ? plain
+        : { ...plain, session: keyed.session, isRepeat: keyed.isRepeat, seq: 1, doneBelow: 1 }
     const contractId = exchange.head.contract && getServedContractId(this.#init.served(), version)
-    const response = await awaitHttpResponse(callHost(rpc.router, exchange, header, args), method, version, contractId)
+    const call = callHost(rpc.router, exchange, header, args, keyed?.isBound)
+    const response = await awaitHttpResponse(call, method, version, contractId)
     // The peer itself responds with status 422 if a translator (a program's simulation object) throws `Failed`. So that status does not
     // count as an error of the caller.
     exchange.reportOutcome(response.status === 422 ? 'ok' : classifyHttpStatus(response.status, target), method.name)

@@ -45,6 +45,9 @@ export const bodyHeaders: ReadonlySet<string> = new Set([
   'idempotency-key'
 ])
 
+/** Matches the lower-case names of the headers in which services expect credentials. */
+export const credentialHeaderPattern = /cookie|auth(?!ority)|token|session|key/
+
 /** Returns the headers that are not in `dropped`. Both `headers` and the result alternate names and values. */
 export function omitHeaders(headers: readonly string[], dropped: Pick<ReadonlySet<string>, 'has'>): string[] {
   const kept: string[] = []

@@ -34,7 +34,8 @@ export async function callHost(
   router: Router,
   exchange: AdmittedRequest,
   header: CallHeader,
-  args: readonly unknown[]
+  args: readonly unknown[],
+  isBound?: boolean
 ): Promise<HostResult> {
   const verb = exchange.head.verb === 'HEAD' ? 'GET' : exchange.head.verb
   const headers = exchange.buildForwardedHeaders(verb === 'GET' ? headersDroppedFromQueries : bodyHeaders)
@@ -44,7 +45,7 @@ export async function callHost(
     remainingMs: header.remainingMs
   }
   const { isForeign } = exchange
-  const result = callWithHttpEnvelope({ method: header.method, args, verb, headers, isForeign }, envelope =>
+  const result = callWithHttpEnvelope({ method: header.method, args, verb, headers, isForeign, isBound }, envelope =>
     router(exchange.caller, header, envelope, call)
   )
   return isForeign ? result.catch(rethrowCrossOriginError) : result
@@ -64,12 +65,19 @@ function rethrowCrossOriginError(thrown: unknown): never {
 
 /** Wraps a call in an envelope with its HTTP verb and headers, sends it to a host with `pass`, and unwraps the result. @throws CallError */
 export async function callWithHttpEnvelope(
-  call: { method: string; args: readonly unknown[]; verb: string; headers: readonly string[]; isForeign?: boolean },
+  call: {
+    method: string
+    args: readonly unknown[]
+    verb: string
+    headers: readonly string[]
+    isForeign?: boolean
+    isBound?: boolean | undefined
+  },
   pass: (envelope: Uint8Array) => Promise<Uint8Array>
 ): Promise<HostResult> {
   let head: Omit<HostResult, 'value'> = { status: undefined, headers: [] }
   const send = async (bytes: Uint8Array) => {
-    const response = await pass(toRequestEnvelope(call.verb, call.headers, bytes, call.isForeign))
+    const response = await pass(toRequestEnvelope(call.verb, call.headers, bytes, call.isForeign, call.isBound))
     const [status, headers, result] = fromResultEnvelope(response)
     head = { status, headers }
     return result
@@ -92,7 +100,10 @@ export async function awaitHttpResponse(
   contractId?: string
 ): Promise<BufferedResponse> {
   const convert = contractId === undefined ? toSuccessResponse : toTaggedSuccessResponse
-  const { status, headers, body } = await call.then(result => convert(result, method), (thrown: unknown) => toFailureResponse(thrown, contractId !== undefined))
+  const { status, headers, body } = await call.then(
+    result => convert(result, method),
+    (thrown: unknown) => toFailureResponse(thrown, contractId !== undefined)
+  )
   const response = { status, headers: [...headers, 'instar-version', `${version}`], body }
   return contractId === undefined ? response : addFetchClientHeaders(response, contractId)
 }
@@ -126,8 +137,10 @@ function toFailureResponse(thrown: unknown, isFetchClient: boolean): BufferedRes
   if (body !== undefined && !isHiddenRedirect && areHeadersValid(headers))
     return { status, headers: omitHeaders(headers, headersDroppedFromFailures), body: Buffer.from(body) }
   const problem = toProblemResponse(thrown)
-  const kept = isHiddenRedirect ? omitHeaders(headers, headersDroppedFromRedirects) : []
-  return { ...problem, headers: [...problem.headers, ...kept] }
+  const isDropped = (name: string): boolean =>
+    isHiddenRedirect ? headersDroppedFromRedirects.has(name) : name !== 'vary'
+  const kept = omitHeaders(headers, { has: isDropped })
+  return { ...problem, headers: [...problem.headers, ...(areHeadersValid(kept) ? kept : [])] }
 }
 
 /** Whether all header names and values are valid HTTP. The author's code can put any text into the headers of an `HttpFailed`. */

@@ -7,6 +7,8 @@ import type { BufferedResponse } from './problem.js'
 export interface IdempotencyKeyRecord {
   /** A hash of the request. It reveals whether the key is reused for a different request. */
   readonly fingerprint: string
+  /** A hash of the request headers to which the stored response belongs. It is missing if any retry may get the response, and in records of Instar 0.5.0. */
+  readonly headersHash?: string | undefined
   /** The position of the key in the ring buffer of the caller's keys. */
   readonly slot: number
   /** The wall clock time of the first attempt. It is missing in records that Instar 0.4.0 has written. */

@@ -17,7 +17,7 @@ const statusByRejectionCode = {
   KeyReused: 422
 }
 
-/** An HTTP-specific error with which the listener rejects a request. The request has not run. */
+/** An HTTP-specific error with which the listener rejects a request. The request has not run, but after `KeyReused` an earlier request with its key may have. */
 export class HttpRejection extends Error {
   constructor(
     readonly code: keyof typeof statusByRejectionCode,
@@ -56,8 +56,10 @@ const statusByCallErrorCode: Record<CallErrorCode, number> = {
 /** Converts an error into `application/problem+json` (RFC 9457). */
 export function toProblemResponse(error: HttpRejection | CallError): BufferedResponse {
   const { code, message: detail } = error
-  if (!(error instanceof CallError))
-    return buildProblemResponse(statusByRejectionCode[error.code], error.headers, { code, detail, executed: 'no' })
+  if (!(error instanceof CallError)) {
+    const executed = code === 'KeyReused' ? 'unknown' : 'no'
+    return buildProblemResponse(statusByRejectionCode[error.code], error.headers, { code, detail, executed })
+  }
   const { executed, retryAfterMs, served, newest, by, reason, http, location } = error.detail
   const fields = { code, detail, executed, served, newest, by, reason, location }
   // A browser would hide a response with the status of a redirect from the page.

@@ -6,12 +6,12 @@ import { RouteTable, type HostCallHeader, type ReadAnswer, type ReplayTarget, ty
 import { fromRequestEnvelope, fromResultEnvelope, isQueryOffered, toRequestEnvelope } from '@instar/host'
 import { decodeValue } from '@instar/simulator-runtime/codec'
 import type { FacadeDescription, WatchedQueryResult } from '@instar/simulator-runtime/host'
-import { findHeaderValue, omitHeaders } from '../http/headers.js'
+import { credentialHeaderPattern, findHeaderValue, omitHeaders } from '../http/headers.js'
 import { toProblemResponse } from '../http/problem.js'
 import { toJsonText } from '../http/reply.js'
 import { createCallHeader } from '../http/route-request.js'
 import { sampleAgeMsMax, sampledRoutesMax, sampleRefreshIntervalMs } from './read-sample.js'
-import { credentialHeaderPattern, listKeyHeaders, replayHostCallTimeoutMs } from './recorded-read.js'
+import { listKeyHeaders, replayHostCallTimeoutMs } from './recorded-read.js'
 
 /**
  * The number of sampled calls per method. It is higher than the number per route of a program, because one method is called with many kinds

@@ -5,7 +5,8 @@ import { RouteTable, type SampledRead } from '@instar/driver'
 import type { AdmittedRequest } from '../http/admitted-request.js'
 import type { SuccessfulReadRequest } from '../http/delivery.js'
 import { neverForwardedHeaders } from '../http/headers.js'
-import { credentialHeaderPattern, RecordedRead } from './recorded-read.js'
+import { credentialHeaderPattern } from '../http/headers.js'
+import { RecordedRead } from './recorded-read.js'
 
 interface SampleEntry {
   readonly read: SampledRead

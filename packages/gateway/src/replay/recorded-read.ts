@@ -7,14 +7,11 @@ import { httpStatusByGrpcStatus } from '@instar/simulator-runtime/codec'
 import { callGrpcUnary, startGrpcSession } from '@instar/simulator-runtime/host'
 import { ContractRoutes, type RoutedMethod } from '../access/contract-routes.js'
 import type { SuccessfulReadRequest } from '../http/delivery.js'
-import { bodyHeaders, findHeaderValue, omitHeaders } from '../http/headers.js'
+import { bodyHeaders, credentialHeaderPattern, findHeaderValue, omitHeaders } from '../http/headers.js'
 import { awaitHttpResponse, callWithHttpEnvelope, extractMethodArguments } from '../http/host-calls.js'
 import { toProblemResponse } from '../http/problem.js'
 import { parseRequestHead } from '../http/request-head.js'
 import { createCallHeader } from '../http/route-request.js'
-
-/** Matches the lower-case names of the headers in which services expect credentials. */
-export const credentialHeaderPattern = /cookie|auth(?!ority)|token|session|key/
 
 /** Returns the lower-case names of the credential headers in a list of alternating names and values, except `cookie`. */
 export function listKeyHeaders(headers: readonly string[]): string[] {

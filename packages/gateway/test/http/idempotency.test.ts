@@ -1,7 +1,10 @@
 import { once } from 'node:events'
 import type { RequestListener, ServerResponse } from 'node:http'
+import { Failed } from '@instar/simulator-runtime'
 import { expect, test } from 'vitest'
 import { startListener } from '../http-listener.js'
+import { toRoutes } from '../watched-class.js'
+import { startWebClass } from '../web-class.js'
 
 const key = (name: string) => ({ 'idempotency-key': name })
 
@@ -17,10 +20,49 @@ test('concurrent requests with one key run once, and the key cannot be used for 
   for (const answer of [
     await ask('POST /a', key('k'), 'other'),
     await ask('POST /b', key('k'), 'body'),
-    await ask('POST /a', { ...key('k'), cookie: 'user=bob' }, 'body')
+    await ask('POST /a', { ...key('k'), cookie: 'user=bob' }, 'body'),
+    await ask('POST /a', { ...key('k'), 'x-api-key': 'bob' }, 'body')
   ])
-    expect(answer).toMatchObject({ status: 422, body: { code: 'KeyReused' } })
+    expect(answer).toMatchObject({ status: 422, body: { code: 'KeyReused', executed: 'unknown' } })
+  expect(await ask('POST /a', { ...key('k'), 'x-request-id': '2' }, 'body')).toMatchObject({ body: 1 })
 })
+
+// With `keptBytesMax: -1`, the gateway stores no response, as after a crash. The host then has the only copy.
+test.each(
+  ['act', 'work'].flatMap(method =>
+    ['result', 'Failed', 'redirect'].flatMap(ending =>
+      [8192, -1].map(keptBytesMax => ({ method, ending, keptBytesMax }))
+    )
+  )
+)(
+  'the $ending of $method belongs to the headers that it has read, with $keptBytesMax',
+  async ({ method, ending, keptBytesMax }) => {
+    let runs = 0
+    const { facades, call } = await startWebClass(ctx => {
+      const text = `${ctx.header('X-User')}-${++runs}`
+      if (ending === 'Failed') throw new Failed(text)
+      return ending === 'result' ? text : ctx.redirect(text)
+    })
+    const { ask } = await startListener({
+      keptBytesMax,
+      subscribe: () => expect.unreachable(),
+      serving: { running: 1, facades, ...toRoutes([1]) },
+      router: (caller, header, body) => call({ ...header, caller, className: 'Site' }, body)
+    })
+    const send = (headers: object) => ask(`POST /${method}`, { ...key('k'), ...headers }, '[]')
+    const first = await send({ 'x-user': 'ann' })
+    expect(JSON.stringify(first)).toContain('ann-1')
+    for (const other of [{ 'x-user': 'bob' }, {}])
+      expect(await send(other)).toMatchObject({ status: 422, body: { code: 'KeyReused', executed: 'unknown' } })
+    const { status, body } = first
+    expect(await send({ 'x-user': 'ann', 'x-request-id': '2' })).toMatchObject({
+      status,
+      body,
+      headers: { vary: 'x-user, Instar-Version' }
+    })
+    expect(runs).toBe(1)
+  }
+)
 
 test("a new key evicts the caller's own oldest key, and never another caller's", async () => {
   const { ask, tokens } = await startListener({ program: counting(), keysMax: 2 })

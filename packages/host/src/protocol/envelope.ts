@@ -1,13 +1,20 @@
+import { hash } from 'node:crypto'
 import { CallError } from '@instar/core'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import type { EncodedCallResult, HttpExchange } from '@instar/simulator-runtime/host'
 import { withCacheHeaders } from './cache-headers.js'
 
 // When the peer passes an HTTP call to its host process, it wraps the call in an envelope that carries the HTTP headers. The arguments are
-// sent as `[verb, headers, arguments, isForeign]`, and the result as `[status, headers, result]`. The host recognizes a wrapped call by the
-// name of the caller. Only the peer can set that name.
+// sent as `[verb, headers, arguments, isForeign, isBound]`, and the result as `[status, headers, result]`. The host recognizes a wrapped call by the
+// name of the caller. Only the peer can set that name. `isBound` binds a stored outcome to the headers that the class reads.
 
-type Request = readonly [verb: string, headers: readonly string[], args: Uint8Array, isForeign?: boolean | undefined]
+type Request = readonly [
+  verb: string,
+  headers: readonly string[],
+  args: Uint8Array,
+  isForeign?: boolean | undefined,
+  isBound?: boolean | undefined
+]
 type Result = readonly [status: number | undefined, headers: readonly string[], result: Uint8Array]
 
 export function toRequestEnvelope(...request: Request): Uint8Array {
@@ -34,18 +41,20 @@ export async function serveEnvelopedCall(
   envelope: Uint8Array,
   call: (args: Uint8Array, http: HttpExchange) => Promise<EncodedCallResult>
 ): Promise<Uint8Array> {
-  const [callerVerb, list, args, isForeign] = fromRequestEnvelope(envelope)
+  const [callerVerb, list, args, isForeign, isBound] = fromRequestEnvelope(envelope)
   const headers: Record<string, string> = {}
   for (let at = 0; at < list.length; at += 2) headers[list[at] as string] = list[at + 1] as string
   let last: { status?: number | undefined; headers: string[] } = { headers: [] }
   const cookies: string[] = []
   const read: string[] = []
+  const onRead = (name: string): void => {
+    if (!read.includes(name)) read.push(name)
+  }
   const http: HttpExchange = {
     headers,
     isForeign,
-    onRead(name) {
-      if (!read.includes(name)) read.push(name)
-    },
+    onRead,
+    binding: isBound === true ? createHeaderBinding(headers, read, onRead) : undefined,
     answered(verb, status, { 'set-cookie': setCookie, ...others }) {
       cookies.push(...flattenHeaders({ 'set-cookie': setCookie }))
       if (verb === callerVerb) last = { status, headers: flattenHeaders(others) }
@@ -58,11 +67,32 @@ export async function serveEnvelopedCall(
       last = { status: head?.status, headers: withCacheHeaders(head?.headers.flat() ?? [], read) }
     return encodeValue([last.status, [...last.headers, ...cookies], result] satisfies Result)
   } catch (thrown) {
-    if (!(thrown instanceof CallError) || thrown.detail.http === undefined) throw thrown
-    if (read.length === 0 && thrown.detail.location === undefined) throw thrown
-    // Proxies also cache some error responses, such as 404, so these need cache headers too.
-    const rejection = { ...thrown.detail.http, headers: withCacheHeaders(thrown.detail.http.headers, read) }
+    if (!(thrown instanceof CallError) || (read.length === 0 && thrown.detail.location === undefined)) throw thrown
+    // Proxies cache some error responses, such as 404, and the gateway stores each `Failed` of an Idempotency-Key. So these need `Vary` too.
+    const { http: given = isBound === true && thrown.code === 'Failed' ? plainFailure : undefined } = thrown.detail
+    if (given === undefined) throw thrown
+    const rejection = { ...given, headers: withCacheHeaders(given.headers, read) }
     throw new CallError(thrown.code, { ...thrown.detail, http: rejection })
+  }
+}
+
+/** The response to a `Failed` that has none of its own. Because it lacks a body, the gateway describes the error. */
+const plainFailure = { status: 422, headers: [] }
+
+function createHeaderBinding(
+  headers: HttpExchange['headers'],
+  read: readonly string[],
+  onRead: (name: string) => void
+): HttpExchange['binding'] {
+  const hashValues = (names: readonly string[]): string =>
+    hash('sha256', JSON.stringify(names.map(name => headers[name])), 'base64url')
+  return {
+    digest: () => (read.length === 0 ? undefined : [read, hashValues(read)]),
+    matches([names, stored]) {
+      // The repeated response depends on the same headers as the first one.
+      names.forEach(onRead)
+      return hashValues(names) === stored
+    }
   }
 }
 

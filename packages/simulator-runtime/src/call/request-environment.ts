@@ -105,11 +105,19 @@ export function deduplicateRequest(
   sessions: SessionTable,
   deadlines: DeadlineScheduler,
   method: FacadeMethod,
-  { session, seq, doneBelow, isRepeat, caller }: HostCallRequest,
+  { session, seq, doneBelow, isRepeat, caller, http }: HostCallRequest,
   remainingMs: number
 ): SessionRequestPermit | Promise<Uint8Array> | undefined {
   if (session === undefined) return undefined
-  const begun = sessions.begin({ caller, session, seq, doneBelow, isRepeat, method: method.name })
+  const begun = sessions.begin({
+    caller,
+    session,
+    seq,
+    doneBelow,
+    isRepeat,
+    method: method.name,
+    binding: http?.binding
+  })
   if ('permit' in begun) return begun.permit
   if ('join' in begun) {
     return deadlines.withTimeout(begun.join, remainingMs, () =>

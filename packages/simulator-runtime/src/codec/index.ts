@@ -6,6 +6,7 @@ export {
   isBuiltInMethod,
   openSession,
   openSessionMethodName,
+  otherHeadersReason,
   outboxSessionArguments,
   parseSessionName
 } from './value-call.js'

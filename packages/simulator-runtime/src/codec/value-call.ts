@@ -77,6 +77,9 @@ export function isBuiltInMethod(method: string): boolean {
  */
 export const openSessionMethodName = '$open'
 
+/** The `reason` of the error for a retry whose HTTP headers differ from those that its first run has read. */
+export const otherHeadersReason = 'otherHeaders'
+
 /** The arguments with which an outbox opens its session. Other callers pass none. */
 export const outboxSessionArguments: readonly unknown[] = ['outbox']
 

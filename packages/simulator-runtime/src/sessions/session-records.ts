@@ -1,7 +1,8 @@
 import { CallError, type CallErrorDetail, InFlightMap, invariant, isCallErrorCode, omitUndefined } from '@instar/core'
 import type { StateDatabase } from '../state/database.js'
 import { decodeRecordFields, encodeValue } from '../codec/codec.js'
-import type { EncodedCallResult, HttpResponseHead } from '../host-types.js'
+import { otherHeadersReason } from '../codec/value-call.js'
+import type { EncodedCallResult, HeaderBinding, HeadersDigest, HttpResponseHead } from '../host-types.js'
 import { type ByteKey, byteKeyToBuffer, WriteLayer } from '../state/write-layer.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
 
@@ -22,12 +23,14 @@ export type SessionRecordContent =
   | readonly [kind: 'digest', unused: string, bytes: number]
   | readonly [kind: 'error', code: string, detail: Record<string, unknown>]
 
-/** The stored record of one request. Format: `u48 doneBelow | u48 use | MessagePack [version, method, ...content]`. */
+/** The stored record of one request. Format: `u48 doneBelow | u48 use | MessagePack [version, method, ...content, readHeaders?]`. */
 interface SessionRecord extends SessionRecordHeader {
   /** The object's version when the request ran. A rollback to an earlier version uses it to find the requests whose effects are lost (§8). */
   readonly version: number
   readonly method: string
   readonly content: SessionRecordContent
+  /** The request headers to which the outcome belongs. They follow the content, which is then padded to three fields. */
+  readonly readHeaders?: HeadersDigest | undefined
 }
 
 /** The key range of all session records. Upgrades replace only object states, which lie outside this range, so sessions survive upgrades. */
@@ -36,8 +39,9 @@ const headBytes = 12
 /** The maximum length of a stored error text. It matches the limit that `encodeCallError` in the rpc package applies when sending errors. */
 const textCharactersMax = 1000
 
-export function encodeSessionRecord({ doneBelow, use, version, method, content }: SessionRecord): Buffer {
-  const body = encodeValue([version, method, ...content])
+export function encodeSessionRecord({ doneBelow, use, version, method, content, readHeaders }: SessionRecord): Buffer {
+  const fields: unknown[] = [version, method, ...content]
+  const body = encodeValue(readHeaders === undefined ? fields : [...[...fields, undefined].slice(0, 5), readHeaders])
   const record = Buffer.allocUnsafe(headBytes + body.byteLength)
   record.writeUIntBE(doneBelow, 0, 6)
   record.writeUIntBE(use, 6, 6)
@@ -59,11 +63,20 @@ export function toSessionRecordContent(outcome: SessionRequestOutcome, responseB
  * Returns the stored outcome of a request that the caller has retried. If the record cannot be read, returns an error, because the request
  * must not run again.
  */
-export function extractStoredOutcome(record: Buffer | undefined, method: string): SessionRequestOutcome {
-  const [, ranMethod, kind, first, second] = decodeBody(record)
+export function extractStoredOutcome(
+  record: Buffer | undefined,
+  method: string,
+  binding?: HeaderBinding
+): SessionRequestOutcome {
+  const [, ranMethod, kind, first, second, readHeaders] = decodeBody(record)
   if (kind === undefined) return createAnswerTooOldError('its record cannot be read')
   if (ranMethod !== method) {
     return new CallError('InvalidInput', { message: `this number was used for ${String(ranMethod)} before` })
+  }
+  // Another user has sent the same Idempotency-Key, and must not get the first user's outcome.
+  if (readHeaders !== undefined && binding?.matches(readHeaders as HeadersDigest) === false) {
+    const message = 'the request ran before with other headers'
+    return new CallError('InvalidInput', { message, reason: otherHeadersReason, executed: 'unknown', isStored: true })
   }
   if (kind === 'answer' && first instanceof Uint8Array)
     return second === undefined ? first : Object.assign(first, { head: second as HttpResponseHead })

@@ -1,7 +1,7 @@
 import { hash, randomBytes } from 'node:crypto'
 import { CallError, InFlightMap } from '@instar/core'
 import type { StateDatabase } from '../state/database.js'
-import type { HostCallRequest, HostRuntimeLimits } from '../host-types.js'
+import type { HeaderBinding, HeadersDigest, HostCallRequest, HostRuntimeLimits } from '../host-types.js'
 import type { ByteKey, WriteLayer } from '../state/write-layer.js'
 import { createBusyError } from '../code/call-errors.js'
 import {
@@ -25,6 +25,7 @@ export interface IncomingSessionRequest extends Pick<
   'caller' | 'seq' | 'doneBelow' | 'isRepeat' | 'method'
 > {
   readonly session: string
+  readonly binding?: HeaderBinding | undefined
 }
 
 /**
@@ -164,7 +165,7 @@ export class SessionTable {
    * @throws CallError if the request is not allowed to run: its session is unknown, its numbers are invalid, or too many requests are open
    */
   begin(request: IncomingSessionRequest): SessionBeginResult {
-    const { seq, method } = request
+    const { seq, method, binding } = request
     const doneBelow = Math.max(request.doneBelow, 1)
     const session = this.#requireSession(request)
     if (!Number.isSafeInteger(seq) || !Number.isSafeInteger(doneBelow) || seq < doneBelow) {
@@ -174,9 +175,13 @@ export class SessionTable {
     session.lastUse = ++this.#uses
     if (seq < session.doneBelow) throw createAnswerTooOldError('the caller has already acknowledged this answer')
     const join = session.running.get(seq)
-    if (join !== undefined) return { join }
+    if (join !== undefined) {
+      if (binding === undefined) return { join }
+      // The first run has not read all its headers yet, so they cannot be compared.
+      throw new CallError('Busy', { message: 'the first attempt is still running', executed: 'unknown' })
+    }
     if (session.kept.has(seq)) {
-      return { answer: extractStoredOutcome(session.records.read(this.#db, seq), method) }
+      return { answer: extractStoredOutcome(session.records.read(this.#db, seq), method, binding) }
     }
     if (seq >= Math.max(doneBelow, session.doneBelow) + this.#limits.sessionWindow) {
       throw createBusyError(`at most ${this.#limits.sessionWindow} requests of a session may be open`)
@@ -187,7 +192,7 @@ export class SessionTable {
       markStale(session)
     }
     session.running.set(seq, undefined)
-    return { permit: this.#createPermit(session, seq, method) }
+    return { permit: this.#createPermit(session, seq, method, binding) }
   }
 
   /** Returns the session. @throws CallError if it does not exist or belongs to another caller */
@@ -227,7 +232,12 @@ export class SessionTable {
     return session
   }
 
-  #createPermit(session: Session, seq: number, method: string): SessionRequestPermit {
+  #createPermit(
+    session: Session,
+    seq: number,
+    method: string,
+    binding: HeaderBinding | undefined
+  ): SessionRequestPermit {
     let hasBegun = false
     return {
       session: session.name,
@@ -242,7 +252,7 @@ export class SessionTable {
         const content = toSessionRecordContent(outcome, this.#limits.keptAnswerBytesMax)
         // If `begin` has already written a record for this request, the outcome must overwrite that record. So do not pass `nextBatch`,
         // which would let the outcome join other records in a shared database entry.
-        this.#write(session, seq, method, content, layer, hasBegun ? undefined : nextBatch)
+        this.#write(session, seq, method, content, layer, hasBegun ? undefined : nextBatch, binding?.digest())
       },
       committed: () => {
         if (seq >= session.doneBelow) session.kept.add(seq)
@@ -259,14 +269,15 @@ export class SessionTable {
     method: string,
     content: SessionRecordContent,
     layer: WriteLayer,
-    nextBatch?: WriteLayer
+    nextBatch?: WriteLayer,
+    readHeaders?: HeadersDigest
   ): void {
     for (const old of session.stale) session.records.delete(old, layer)
     session.stale = []
     for (const key of this.#evictedKeys) layer.entries.set(key, null)
     this.#evictedKeys = []
     const { doneBelow, lastUse: use } = session
-    const record = encodeSessionRecord({ doneBelow, use, version: this.#version, method, content })
+    const record = encodeSessionRecord({ doneBelow, use, version: this.#version, method, content, readHeaders })
     if (nextBatch === undefined) layer.entries.set(session.records.keyOf(seq), record)
     else session.records.append(seq, record, layer, nextBatch)
   }
