@@ -79,7 +79,7 @@ ${toTable(['code', 'meaning', 'what to do'], errors)}
 
 ## Call error codes
 
-A call error explains why a call has no result. Its field \`executed\` is \`no\` if the call has changed nothing, and \`unknown\` if the call may have run.
+A call error explains why a call has no result. Its field \`executed\` is \`no\` if the call has changed nothing, and \`unknown\` if the call may have run. It is \`yes\` if a command or a flow has ended with a [redirect](../authoring/web.md#redirect).
 
 The client library retries some errors until the call's deadline. A retried command runs only once, and \`executed\` covers all attempts.
 

@@ -42,6 +42,16 @@ it.each([
   expect(await findUses(`export default ${code}`)).toEqual(uses)
 })
 
+it('a class that redirects, even in a package, needs a host that ends the method, unless it has the functions of 0.5.0', async () => {
+  const { endsAtRedirect, ...old } = defineClass(defineContract('Site', {}), Object, { headers: true })
+  const [before, now] = [old, { ...old, endsAtRedirect }].map(extractModuleMetadata)
+  const guarded = ["export * from 'installed.js'", "export const guard = each => each.redirect('/')"] as const
+  expect(await inspect(guarded[0], now, guarded[1])).toMatchObject({ uses: ['headers', 'redirect'] })
+  expect(await inspect(guarded[0], before, guarded[1])).toMatchObject({ uses: ['headers'], afterRedirect: 'continues' })
+  const unguarded = await inspect("export * from '@instar/simulator-runtime'; export { z } from 'zod'", now)
+  expect([unguarded.uses, unguarded.afterRedirect]).toEqual([['headers'], undefined])
+})
+
 it.each(['after', 'setTimer', 'clearTimer'])(
   'a twin that calls ctx.%s needs a host that ignores the call',
   async name => {

@@ -117,6 +117,7 @@ export class CoverageRecorder {
       if (!isErrorResponse(response) || !isErrorResponse(first))
         this.#recordGap('sameAnswer', subject, !areSameResponses(first, response))
     }
+    // A redirect after a write is a success, which `recordStateChange` reports. Any other redirect may be a guard.
     if (isErrorResponse(response)) return
     this.#recordGap('neverSucceeded', subject, true)
     this.#recordListLengths(response.value, `${subject}()`, collectDeclaredPropertyNames(method.output))
@@ -131,6 +132,7 @@ export class CoverageRecorder {
       key => !areSameBytes(before.get(key), after.get(key))
     )
     this.#recordGap('neverChanged', this.#formatSubject(call), keys.length > 0)
+    if (keys.length > 0) this.#recordGap('neverSucceeded', this.#formatSubject(call), true)
     const revision = revisionOfVersion(this.#lineage, call.version)
     const added = new Map<string, number>()
     const add = (subject: string, count: number): void => void added.set(subject, (added.get(subject) ?? 0) + count)

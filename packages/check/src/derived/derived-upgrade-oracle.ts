@@ -20,7 +20,8 @@ import { areEqualValues } from '../plain-values.js'
 import { areSameResponses, type CheckedCall } from '../reference/calls.js'
 import { MemoryState, type StoredEntries } from '../reference/memory-state.js'
 import {
-  hasFailed, isErrorResponse,
+  hasFailed,
+  isErrorResponse,
   ReferenceObject,
   type CallResponse,
   type TestRequestContext

@@ -29,7 +29,12 @@ import {
 import { pickRandom, pickWeighted, type Random } from '../random.js'
 import { formatCheckedCall, type CheckedCall } from '../reference/calls.js'
 import { decodeStoredValue } from '../reference/memory-state.js'
-import { hasFailed, isErrorResponse, type ReferenceObject, type TestRequestContext } from '../reference/reference-object.js'
+import {
+  hasFailed,
+  isErrorResponse,
+  type ReferenceObject,
+  type TestRequestContext
+} from '../reference/reference-object.js'
 import { adviseToDeclareLoss, roundingAdvice } from '../remedies.js'
 import type { DerivedUpgradeOrExtension } from '../versions.js'
 import { runConverter } from '../reference/lookups.js'

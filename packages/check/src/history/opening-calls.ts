@@ -23,7 +23,13 @@ import {
 import { listMethodCallPools, type MethodCallPool, type VersionCallPool } from '../arguments/call-pools.js'
 import { pickRandom, type Random } from '../random.js'
 import { formatCallAndResponse, formatCallResponse, type CheckedCall } from '../reference/calls.js'
-import { hasFailed, resultOf, isErrorResponse, ReferenceObject, type TestRequestContext } from '../reference/reference-object.js'
+import {
+  hasFailed,
+  resultOf,
+  isErrorResponse,
+  ReferenceObject,
+  type TestRequestContext
+} from '../reference/reference-object.js'
 import { classOfRevision, type VersionsUnderTest } from '../versions.js'
 import { createRegularUtcClock } from './clock.js'
 import { type CallStep, testCallerNames, type TestHistory } from './steps.js'

@@ -11,7 +11,8 @@ import type { SampleCallSource } from '../reference/equivalent-calls.js'
 import { fitToCollections } from '../reference/fit-state.js'
 import { MemoryState } from '../reference/memory-state.js'
 import {
-  hasFailed, isErrorResponse,
+  hasFailed,
+  isErrorResponse,
   ReferenceObject,
   type CallResponse,
   type TestRequestContext

@@ -44,6 +44,7 @@ export function formatResponseDifference(
  */
 export function areSameResponses(a: CallResponse, b: CallResponse): boolean {
   if (isPeerCallUnsupportedResponse(a) || isPeerCallUnsupportedResponse(b)) return true
-  if (isErrorResponse(a) || isErrorResponse(b)) return isErrorResponse(a) && isErrorResponse(b) && a.code === b.code && a.location === b.location
+  if (isErrorResponse(a) || isErrorResponse(b))
+    return isErrorResponse(a) && isErrorResponse(b) && a.code === b.code && a.location === b.location
   return areEqualValues(a.value, b.value)
 }

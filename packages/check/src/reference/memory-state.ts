@@ -121,8 +121,11 @@ export class MemoryState {
     return createContextViews(createLayerAccess([this.#committed, rows]), mounted)
   }
 
-  /** Runs `use` with the views of a command, and keeps the changes if `use` succeeds. If `use` throws, the state stays unchanged. */
-  async change<T>(types: CollectionTypes, use: (views: StateViews, discardLaterWrites: () => void) => T | Promise<T>): Promise<T> {
+  /** Runs `use` with the views of a command, and keeps the changes if `use` succeeds. If `use` throws, the state stays unchanged. After a redirect, `use` calls `discardLaterWrites`. */
+  async change<T>(
+    types: CollectionTypes,
+    use: (views: StateViews, discardLaterWrites: () => void) => T | Promise<T>
+  ): Promise<T> {
     const [{ mounted, rows }, written] = [this.#indexesFor(types), new WriteLayer()]
     const views = createContextViews(createLayerAccess([this.#committed, rows, written], written), mounted)
     let kept = written.entries

@@ -12,7 +12,13 @@ import {
   type TranslatedCall
 } from './equivalent-calls.js'
 import { SpecificationRunner, type ExecutedCommand, type UpgradeSide } from './specification-runner.js'
-import { isErrorResponse, ReferenceObject, resultOf, type CallResponse, type TestRequestContext } from './reference-object.js'
+import {
+  isErrorResponse,
+  ReferenceObject,
+  resultOf,
+  type CallResponse,
+  type TestRequestContext
+} from './reference-object.js'
 import type { MemoryState } from './memory-state.js'
 import type { CheckedCall } from './calls.js'
 

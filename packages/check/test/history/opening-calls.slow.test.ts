@@ -1,4 +1,13 @@
-import { command, defineClass, defineContract, Failed, query, type ObjectContext } from '@instar/simulator-runtime'
+import {
+  command,
+  defineClass,
+  defineContract,
+  defineUpgrade,
+  Failed,
+  query,
+  type Mapping,
+  type ObjectContext
+} from '@instar/simulator-runtime'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import { assertPassed, checkUpgrade, defineCalls, describeReport, type CheckUpgradeInit } from '../../src/index.js'
@@ -122,3 +131,46 @@ it(
     expect(() => assertPassed(report)).toThrow('list')
   }
 )
+
+it('the check agrees with the host about redirects, in a patch and in a twin', { timeout: 60_000 }, async () => {
+  const redirecting = (notesMax: number) =>
+    class extends listing(notesMax) {
+      override async login(password: string) {
+        this.ctx.setHeader('Set-Cookie', `id=${(await super.login(password)).session}`)
+        return this.ctx.redirect('/list')
+      }
+      override async put(key: string, note: string) {
+        await super.put(key, note, '')
+        try {
+          this.ctx.redirect('/list')
+        } catch {
+          await this.ctx.state.clear()
+        }
+      }
+      override notes() {
+        return super.notes(this.ctx.header('Cookie')?.slice(3) ?? 'none').catch(() => this.ctx.redirect('/login'))
+      }
+      $login({ args }: { args: [string] }) {
+        return this.login(...args)
+      }
+      $logout({ args }: { args: [string] }) {
+        return this.logout(...args).then(() => 'opaque')
+      }
+      $put({ args }: { args: [string, string] }) {
+        return this.put(args[0], args[1])
+      }
+    }
+  const [whole, cut] = [redirecting(Infinity), redirecting(1)]
+  const first = defineClass(vault, whole, { headers: true })
+  const run = (next: CheckUpgradeInit['versions'][number]) => check(Vault, { versions: [first, next], specifications })
+  const report = await run(first)
+  assertPassed(report)
+  expect(report.gaps.filter(({ kind }) => kind === 'neverSucceeded')).toEqual([])
+  expect((await run(defineClass(vault, cut, { headers: true }))).failure?.transcript).toContain('list')
+  const to = defineClass(defineContract('Safe', vault.methods), whole, { headers: true })
+  const map: Mapping = ({ sublevel: [name], key, value }, { newState }) =>
+    (name === undefined ? newState : newState.sublevel(name)).put(key, value)
+  assertPassed(
+    await run(defineUpgrade({ from: first, to, twin: { map, future: whole as never, past: whole as never } }))
+  )
+})

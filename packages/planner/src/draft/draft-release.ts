@@ -126,7 +126,12 @@ export function draftRelease(
       ...listAuthorQuestionsAboutMigrationSteps(draft.log, choices, code[0]?.builtProgram?.shipped)
     ]
     const redirects = await explainRedirects(draft, context.published)
-    return runFinalDraftChecks({ ...draft, hints: [...hints, ...draft.hints, ...redirects] }, questions, choices, status)
+    return runFinalDraftChecks(
+      { ...draft, hints: [...hints, ...draft.hints, ...redirects] },
+      questions,
+      choices,
+      status
+    )
   })
 }
 

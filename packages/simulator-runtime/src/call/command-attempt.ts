@@ -83,11 +83,14 @@ export class CommandAttempt {
         undefined,
         encode
       )
-      if (scope.redirected !== undefined) return scope.redirected.toResult()
+      if (scope.redirected !== undefined) throw scope.redirected
       this.#assertComplete(facade)
       return scope.attachResponseHead(result ?? (await encode(value)))
     } catch (thrown) {
-      return scope.redirected?.toResult() ?? this.#toError(thrown, facade ?? this.#init.facade)
+      const blamed = facade ?? this.#init.facade
+      if (scope.hasRedirectedDuringClear)
+        return createOutOfContractError(blamed, requested.name, 'it redirected during a clear: await the clear first')
+      return scope.redirected?.toResult() ?? this.#toError(thrown, blamed)
     } finally {
       this.end('the request has been answered')
     }

@@ -82,7 +82,16 @@ export class FlowRunner {
     const calls = new PendingFlowCalls()
     const scope = createFlowScope(this.#requests.createScopeOptions(request, remainingMs), calls)
     const steps = this.#createSteps(serving, request, scope, calls, redirect => flow.endWithRedirect(redirect))
-    const flow: FlowExecution = new FlowExecution({ serving, facade, method, args, permit, scope, steps, lateCalls: this.#lateCalls })
+    const flow: FlowExecution = new FlowExecution({
+      serving,
+      facade,
+      method,
+      args,
+      permit,
+      scope,
+      steps,
+      lateCalls: this.#lateCalls
+    })
     this.#inFlight.add(flow)
     const abandon = (): void => {
       // Abort the flow only if it has no session. A flow with a session keeps running, because the caller can still fetch its result by retrying.

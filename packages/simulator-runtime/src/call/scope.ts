@@ -72,6 +72,8 @@ export class CallScope implements RequestScope {
   readonly failures: SimulationFailure[] = []
   /** The redirect that has ended the request. It replaces whatever the author's code returns or throws afterwards. */
   redirected: Redirect | undefined
+  /** True if the redirect has interrupted a `clear`. The command must then fail, because it would commit half of that work. */
+  hasRedirectedDuringClear = false
   readonly #init: Omit<CallScopeInit, keyof ScopeRole>
   readonly #role: ScopeRole
   /** The instances of the author's classes, one for each version that takes part in the request. */
@@ -199,18 +201,15 @@ export class CallScope implements RequestScope {
   redirect(facade: Facade, url: string, status: number | undefined): void {
     const headers = this.headersFor(facade, 'ctx.redirect') ?? new StagedResponseHeaders()
     const { endsAtRedirect } = this.#role.shadow?.listener.blamed ?? facade
-    // The redirect would commit half of that work.
-    if (endsAtRedirect === true && this.#role.kind === 'command' && this.access.underWay > this.#nestedCommands) {
-      const error = createOutOfContractError(facade, 'ctx.redirect', 'a clear was still running: await it first')
-      this.access.revoke(() => error)
-      throw error
-    }
     headers.redirect(url, status, facade.prefix)
     if (endsAtRedirect !== true) return
     const redirect = new Redirect(headers.toFinalHead())
     // A shadow method reads another version with several queries in one scope. A redirect ends only one of them.
     if (this.#role.kind === 'view') throw redirect
-    if (this.#role.kind === 'command') this.#discardWritesOfTurnedAwayCall(facade)
+    if (this.#role.kind === 'command') {
+      this.hasRedirectedDuringClear = this.access.underWay > this.#nestedCommands
+      this.#discardWritesOfTurnedAwayCall(facade)
+    }
     this.endWithRedirect(redirect)
     throw redirect
   }

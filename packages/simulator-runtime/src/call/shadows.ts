@@ -201,10 +201,7 @@ class ShadowedCommand {
   }
 
   #view(mark?: number): ShadowMethodScope {
-    const made = this.#scope.createChildScope(
-      'view',
-      new ReadOnlyStateAccess(this.#call.access, mark)
-    )
+    const made = this.#scope.createChildScope('view', new ReadOnlyStateAccess(this.#call.access, mark))
     if (this.#ended) made.end(shadowEndedReason)
     return made
   }

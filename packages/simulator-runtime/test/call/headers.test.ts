@@ -61,7 +61,6 @@ async function start(...versions: TestObjectInit['versions']) {
 const setCookie = (ctx: ObjectContext, name: string) => ctx.setHeader('Set-Cookie', `${name}=${ctx.header('x-user')}`)
 function setAndFail(ctx: ObjectContext): never {
   setCookie(ctx, 'failed')
-  ctx.redirect('/failed')
   throw new Failed('no')
 }
 
@@ -75,11 +74,12 @@ it('a response has each cookie, the last value of other headers, and an encoded 
   const look = (ctx: Context) => {
     for (const name of ['a', 'b']) {
       setCookie(ctx, name)
-      ctx.redirect(`/${name}%20ü\r\n`)
+      ctx.setHeader('Location', `/${name}`)
     }
+    ctx.redirect('/b%20ü\r\n')
   }
   const { at, browser } = await start(web({ look }))
-  await at(1).look()
+  await expect(at(1).look()).rejects.toThrow('redirect')
   const { status, headers } = browser.response
   expect([status, headers.get('location'), browser.headers.get('cookie')]).toEqual([
     303,
@@ -220,7 +220,7 @@ it.each(['act', 'work'])(
     const session = await object.openSession()
     const send = async () => {
       const browser = new TestBrowser()
-      await object.call(1, method, [], { session, browser })
+      await expect(object.call(1, method, [], { session, browser })).rejects.toThrow('redirect')
       return `${browser.response.status} ${browser.response.headers.get('location')}`
     }
     const [original, joined] = await Promise.all([send(), send()])

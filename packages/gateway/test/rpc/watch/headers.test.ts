@@ -7,7 +7,7 @@ it('subscribers share a rerun only if they have the same value of the header tha
   let runs = 0
   const { call } = await startWebClass(ctx => {
     runs++
-    ctx.redirect('/ignored')
+    ctx.setHeader('Set-Cookie', 'ignored=1')
     return `${ctx.header('Cookie') ?? 'stranger'} ${round}`
   })
   const { watch, subscriptions } = createSubscriptions({
