@@ -101,7 +101,7 @@ test('a call has the same outcome and the same effect on every protocol', async 
 
   // A sender learns no result. It keeps each call that has failed as a dead letter.
   for (const [ending] of table) await at(sender.id)['queue']?.(peer.id, `${ending}_command`)
-  await sender.until('has sent all calls', ({ host }) => host?.outbox?.waiting === 0 && host.outbox.delivered === 4)
+  await sender.until('has sent all calls', ({ host }) => host.outbox?.waiting === 0 && host.outbox.delivered === 4)
   const { out } = await runInstar(['service', 'dead-letters', '--data', sender.dataDirectory])
   for (const [ending, outcome, written] of table) {
     const code = new RegExp(`${ending}_command .*? (\\w+): `).exec(out)?.[1]

@@ -5,8 +5,10 @@ import {
   defineUpgrade,
   Failed,
   query,
+  type ClassDefinition,
   type Mapping,
-  type ObjectContext
+  type ObjectContext,
+  type UpgradeDefinition
 } from '@instar/simulator-runtime'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
@@ -162,7 +164,7 @@ it('the check agrees with the host about redirects, in a patch and in a twin', {
     }
   const [whole, cut] = [redirecting(Infinity), redirecting(1)]
   const first = defineClass(vault, whole, { headers: true })
-  const run = (next: CheckUpgradeInit['versions'][number]) => check(Vault, { versions: [first, next], specifications })
+  const run = (next: ClassDefinition | UpgradeDefinition) => check(Vault, { versions: [first, next], specifications })
   const report = await run(first)
   assertPassed(report)
   expect(report.gaps.filter(({ kind }) => kind === 'neverSucceeded')).toEqual([])

@@ -20,7 +20,7 @@ it.each([
     const { hints, descriptor } = await draftRelease(sources, releaseSettings, { ...context, published: { at } })
     expect(descriptor.runtime).toBe(runtime)
     expect(hints.filter(each => each.includes('redirect'))).toEqual(
-      words.map((each): unknown => expect.stringContaining(each))
+      words.map(each => expect.stringContaining(each) as unknown)
     )
   }
 )

@@ -94,8 +94,9 @@ export class FacadeContext implements SimulationContext<Contract>, ProgramContex
   }
 
   redirect(url: string, status?: number): never {
-    // This call returns only in a bundle of Instar 0.5.0.
-    return this.#scope.redirect(this.#facade, url, status) as never
+    this.#scope.redirect(this.#facade, url, status)
+    // Only a bundle of Instar 0.5.0 gets here.
+    return undefined as never
   }
 
   members(contract: Contract, options?: { readonly group?: string }): readonly Member[] {

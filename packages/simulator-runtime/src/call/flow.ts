@@ -293,7 +293,10 @@ class FlowExecution {
       const result = encodeMethodResult(facade, method, await validateMethodResult(facade, method, value))
       this.#respond(this.#scope.redirected?.toResult() ?? this.#scope.attachResponseHead(result))
     } catch (thrown) {
-      if (this.#scope.redirected !== undefined) return this.#respond(this.#scope.redirected.toResult())
+      if (this.#scope.redirected !== undefined) {
+        this.#respond(this.#scope.redirected.toResult())
+        return
+      }
       const error = authorErrorToCallError(thrown, bypassInterceptor(facade), method.name)
       if (this.#scope.isAborted && !this.#hasEnded) {
         this.abort(executed => createUpgradingError(`${error.detail.message}; this host stops`, executed))

@@ -147,7 +147,10 @@ export class QueryExecution {
         await this.#rerunWithoutFailed(facade, failures)
         return
       }
-      if (this.#scope.redirected !== undefined) return this.#resolve(this.#scope.redirected.toResult())
+      if (this.#scope.redirected !== undefined) {
+        this.#resolve(this.#scope.redirected.toResult())
+        return
+      }
       const answer = authorErrorToCallError(error, facade, method.name)
       this.abort(this.#scope.isAborted ? createUpgradingError(`${answer.detail.message}; this host stops`) : answer)
     }

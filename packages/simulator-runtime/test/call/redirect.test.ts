@@ -18,7 +18,8 @@ import { runDueTimers } from '../../src/testing/run-timers.js'
 
 const types = [z.tuple([]), z.unknown()] as const
 const methods = { keys: query(...types), look: query(...types), act: command(...types), work: flow(...types) }
-const [first, second] = [defineContract('First', methods), defineContract('Second', methods)]
+const createContract = (name: string) => defineContract(name, methods)
+const [first, second] = [createContract('First'), createContract('Second')]
 type Context = SimulationContext<typeof first>
 type Code = Partial<Record<'look' | 'act' | 'work' | 'shadow', (ctx: Context, call?: object) => unknown>>
 
