@@ -16,15 +16,22 @@ import { AuthorWorkspace, fetchJson } from '../fixtures/releases.js'
 
 const membersCount = 250
 
-/** Creates a stopped peer that has run this class, and stores the announcements of many members in the form of Instar 0.4.0. */
-async function createStoppedPeer(fixture: string) {
+/**
+ * Creates a stopped peer that has run this class, and stores the announcements of many members in the form of Instar 0.4.0. With
+ * `hasNeighbour`, the first peer keeps running as its neighbour.
+ */
+async function createStoppedPeer(fixture: string, { hasNeighbour = false } = {}) {
+  const peersCount = hasNeighbour ? 2 : 1
   const author = await AuthorWorkspace.with({})
-  const [first] = await author.start(`--class ${join(import.meta.dirname, '../fixtures', fixture)}`, 1)
-  await fetchJson(first, 'value')
+  const peers = await author.start(`--class ${join(import.meta.dirname, '../fixtures', fixture)}`, peersCount)
+  const last = peers.at(-1)!
+  const secret = (await author.succeed('service token create shop --scope read --yes')).trim()
+  await fetchJson(last, 'value')
+  await expect.poll(() => fetchStatus(last.httpUrl, secret), { timeout: 20_000 }).toBe(200)
   const { network, invitation } = parseTicket(/instar1\S+/.exec(await author.succeed('ticket --keys keys'))![0])
   const bearer = { ...invitation!, document: Buffer.from(invitation!.document, 'base64') }
-  await first.stop()
-  const dataDirectory = author.path('peer-1')
+  await last.stop()
+  const dataDirectory = author.path(`peer-${peersCount}`)
   async function withStore<T>(use: (store: DataDirectory['store']) => Promise<T>): Promise<T> {
     const directory = await openDataDirectory(dataDirectory)
     return use(directory.store).finally(() => directory.close())
@@ -72,7 +79,11 @@ async function createStoppedPeer(fixture: string) {
     const [response] = (await once(request, 'response')) as [IncomingMessage]
     return ((await json(response)) as { peerCounts: { known: number } }).peerCounts.known
   }
-  return { withStore, listen, countMembers }
+  return { author, secret, withStore, listen, countMembers }
+}
+
+async function fetchStatus(url: string, secret: string): Promise<number> {
+  return (await fetch(new URL('value', url), { headers: { 'instar-token': secret } })).status
 }
 
 test('among many members, a peer takes calls before its roster is loaded, and a stop then loses nothing', async () => {
@@ -98,7 +109,19 @@ test('among many members, a peer takes calls before its roster is loaded, and a 
 }, 120_000)
 
 test('a class that reads the members finds all of them in its first call', async () => {
-  const { started, value } = await (await createStoppedPeer('member-counter.ts')).listen()
+  const { secret, listen } = await createStoppedPeer('member-counter.ts')
+  const { peer, started, value } = await listen()
   expect(await value()).toBe(membersCount + 1)
+  // No neighbour responds, so the peer stops waiting for newer trust documents.
+  expect(await fetchStatus(peer.httpUrl()!, secret)).toBe(200)
+  await started
+}, 120_000)
+
+test('a restarted peer refuses a token that was revoked while it was down, before it loads its roster', async () => {
+  const { author, secret, listen } = await createStoppedPeer('counter.ts', { hasNeighbour: true })
+  await author.succeed('service token revoke shop --yes')
+  const { peer, started } = await listen()
+  expect(await fetchStatus(peer.httpUrl()!, secret)).toBe(401)
+  expect([peer.members(), peer.addresses()]).toEqual([[], []])
   await started
 }, 120_000)

@@ -2,6 +2,7 @@ import type { Token } from '@instar/core'
 import { AdmissionChecker } from '@instar/network'
 import { createTokenSecret, deriveTokenPublicKey } from '@instar/rpc/token'
 import { restoreTrustState, type AdmissionChange } from '@instar/signer'
+import { vi } from 'vitest'
 import { makeNetwork } from '../../network/test/authors.js'
 import { CallerAuthenticator } from '../src/access/access.js'
 
@@ -39,7 +40,18 @@ export async function createAccess(isPublic = false) {
       })
       return { secret }
     },
-    revoke: (name: string) => change({ revokeTokens: [name] })
+    revoke: (name: string) => change({ revokeTokens: [name] }),
+    /** Acts like a restarted peer, which fetches the revocation of a token only once a caller is waiting for it. */
+    revokeDuringDowntime(name: string): void {
+      const fetched = Promise.withResolvers<unknown>()
+      access.holdTokensUntil(fetched.promise)
+      const { catchUp } = access
+      const spy = vi.spyOn(access, 'catchUp', 'get').mockImplementation(() => {
+        spy.mockRestore()
+        fetched.resolve(change({ revokeTokens: [name] }))
+        return catchUp
+      })
+    }
   }
   return { network, access, clock, change, tokens }
 }

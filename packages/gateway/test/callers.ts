@@ -56,7 +56,7 @@ export async function startCaller(init: Partial<PeerRpcServiceInit> & { network?
     return body
   }
   const rpc = new PeerRpcService({
-    access: { createChannelGuard: caller => () => ({ caller, kind: 'member' }) },
+    access: { createChannelGuard: caller => () => ({ caller, kind: 'member' }), catchUp: undefined },
     versionLog: () => [{ version: 1, chainId } as VersionLog[number]],
     overlay: {
       peerId: id,

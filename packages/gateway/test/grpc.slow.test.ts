@@ -243,6 +243,8 @@ test('tokens work as for HTTP, and a revoked token ends its stream', async () =>
   expect([seen['instar-caller'], seen['authorization']]).toEqual(['token:writer', undefined])
   await tokens.revoke('writer')
   expect((await ended).code).toBe(status.PERMISSION_DENIED)
+  tokens.revokeDuringDowntime('reader')
+  expect((await ask('a', reader, {}, '/grpc.health.v1.Health/Check')).code).toBe(status.UNAUTHENTICATED)
 })
 
 test('one caller gets only half of the open calls', async () => {

@@ -56,9 +56,24 @@ export class CallerAuthenticator {
     | undefined
   /** The temporary tokens that this process uses to test its own listeners, indexed by the token's key. */
   readonly #ownTokens = new Map<string, TokenEntry>()
+  #catchUp: Promise<void> | undefined
 
   constructor(init: CallerAuthenticatorInit) {
     this.#init = init
+  }
+
+  /**
+   * Defined while the peer's trust documents may lack a revocation from its downtime. Wait for this promise before you check a token for a
+   * new call.
+   */
+  get catchUp(): Promise<void> | undefined {
+    return this.#catchUp
+  }
+
+  /** Makes callers with a token wait until `ended` settles. */
+  holdTokensUntil(ended: Promise<unknown>): void {
+    const release = (): void => (this.#catchUp = undefined)
+    this.#catchUp = ended.then(release, release)
   }
 
   /**

@@ -46,7 +46,11 @@ export class GrpcConnection implements Http2Connection {
     const admission = this.#admission
     let call: GrpcCall | undefined
     try {
-      const admitted = (call = new GrpcCall(admission.authorize(toRequestHead(headers)), stream, rawHeaders))
+      const head = toRequestHead(headers)
+      const waiting = admission.maybeWait(head)
+      if (waiting !== undefined) await waiting
+      if (stream.destroyed) return
+      const admitted = (call = new GrpcCall(admission.authorize(head), stream, rawHeaders))
       this.#calls.set(call, true)
       stream.on('close', () => {
         this.#calls.delete(admitted)

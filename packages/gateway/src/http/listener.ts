@@ -29,6 +29,8 @@ export interface HttpListenerInit extends DispatcherInit {
 
 /** Applies a listener's authorization and limits to the requests of one connection. */
 export interface RequestAdmitter {
+  /** Returns a promise if the request has a token that cannot be checked yet; see {@link CallerAuthenticator.catchUp}. */
+  maybeWait(head: RequestHead): Promise<void> | undefined
   /** Checks the credentials of a request. @throws HttpRejection, CallError NotYet */
   authorize(head: RequestHead): AdmittedRequestInit
   /** Counts a request as open. Call `leave` when the request ends, even if this method throws. @throws CallError Busy */
@@ -175,6 +177,7 @@ export class HttpListener {
 
   #createAdmitter(socket: Socket, { member }: Connection): RequestAdmitter {
     return {
+      maybeWait: head => this.#maybeWait(head),
       authorize: head => this.#authorize(socket, head, member),
       enter: request => this.#enter(socket, request),
       leave: request => this.#leave(request),
@@ -220,7 +223,8 @@ export class HttpListener {
   }
 
   async #handleRequest(connection: Connection, response: ServerResponse, isWebSocket: boolean): Promise<void> {
-    const exchange = this.#admit(response, isWebSocket, connection.member)
+    const admitted = this.#admit(response, isWebSocket, connection.member)
+    const exchange = admitted instanceof Promise ? await admitted : admitted
     if (exchange === undefined) return
     const { request } = exchange
     connection.exchange = exchange
@@ -255,7 +259,7 @@ export class HttpListener {
     response: ServerResponse,
     isWebSocket: boolean,
     member: MemberConnection | undefined
-  ): AdmittedHttpExchange | undefined {
+  ): AdmittedHttpExchange | undefined | Promise<AdmittedHttpExchange | undefined> {
     const { settings } = this.#init
     const { req: request } = response
     try {
@@ -263,16 +267,21 @@ export class HttpListener {
         sendResponse(response, settings, { status: 204, headers: [], body: new Uint8Array() })
         return undefined
       }
-      return new AdmittedHttpExchange(
-        this.#authorize(request.socket, parseRequestHead(request), member),
-        response,
-        isWebSocket
+      const head = parseRequestHead(request)
+      return (
+        this.#maybeWait(head)?.then(() =>
+          request.socket.destroyed ? undefined : this.#admit(response, isWebSocket, member)
+        ) ?? new AdmittedHttpExchange(this.#authorize(request.socket, head, member), response, isWebSocket)
       )
     } catch (thrown) {
       response.shouldKeepAlive = false
       sendResponse(response, settings, this.#toErrorResponse(request, thrown))
       return undefined
     }
+  }
+
+  #maybeWait({ secret }: RequestHead): Promise<void> | undefined {
+    return secret === undefined ? undefined : this.#init.access.catchUp
   }
 
   #authorize(socket: Socket, head: RequestHead, member: MemberConnection | undefined): AdmittedRequestInit {

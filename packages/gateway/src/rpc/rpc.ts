@@ -1,6 +1,8 @@
 import { CallError, InstarError, messageOf, omitUndefined } from '@instar/core'
 import type { Overlay, RejectionCounter } from '@instar/network'
 import {
+  type CallHeader,
+  type Cancellation,
   type CallerLimits,
   CallerQuotas,
   type ChannelLimits,
@@ -47,7 +49,7 @@ export interface PeerRpcServiceInit
   readonly helloFilter?: () => HelloFilter | undefined
   /** Looks up the addresses of a member on behalf of a client. Default: no addresses. */
   readonly locate?: (peer: string) => Promise<readonly string[]>
-  readonly access: Pick<CallerAuthenticator, 'createChannelGuard'>
+  readonly access: Pick<CallerAuthenticator, 'createChannelGuard' | 'catchUp'>
   /** Runs when another peer or client sends its hello: once after connecting, and again after each change. */
   readonly onHello?: (peer: string, hello: RpcHello) => void
   readonly limits?: Partial<ChannelLimits>
@@ -187,6 +189,36 @@ export class PeerRpcService {
     const identify = this.#init.access.createChannelGuard(peer)
     let theirHello: RpcHello
     const subscriptions = new ChannelSubscriptions(this.subscribe, () => identify(theirHello))
+    // `peer` is the connection's authenticated identity. The caller named in the header can be forged.
+    const onCall = (
+      header: CallHeader,
+      body: Uint8Array,
+      { cancellation, remainingMs }: { readonly cancellation: Cancellation; readonly remainingMs: number },
+      theirs: RpcHello
+    ): Promise<Uint8Array> => {
+      theirHello = theirs
+      const { catchUp } = this.#init.access
+      if (catchUp !== undefined && theirs.token !== undefined) {
+        const deadlineMs = this.#init.now() + remainingMs
+        return catchUp.then(() => {
+          if (cancellation.aborted) throw new CallError('DeadlineExceeded', { message: 'the caller stopped waiting' })
+          return onCall(header, body, { cancellation, remainingMs: deadlineMs - this.#init.now() }, theirHello)
+        })
+      }
+      const identity = identify(theirs)
+      if (identity instanceof CallError) {
+        this.#init.refusals?.count('call', identity.code, peer, identity.message)
+        return Promise.reject(identity)
+      }
+      if (header.method === locateMemberMethod) return this.#locate(peer, theirs, body)
+      if (isSubscriptionMethod(header.method)) return subscriptions.handle(identity, header, body, cancellation)
+      return this.router(identity.caller, header, body, {
+        from: identity.kind,
+        signal: cancellation,
+        remainingMs,
+        token: identity.token
+      })
+    }
     return exchangeHellos({
       transport,
       name: peer,
@@ -194,23 +226,7 @@ export class PeerRpcService {
       hello,
       ...(waits && { answer: theirs => (hello = this.#buildHello(peer, theirs)) }),
       now: this.#init.now,
-      // `peer` is the connection's authenticated identity. The caller named in the header can be forged.
-      onCall: (header, body, { cancellation, remainingMs }, theirs) => {
-        theirHello = theirs
-        const identity = identify(theirs)
-        if (identity instanceof CallError) {
-          this.#init.refusals?.count('call', identity.code, peer, identity.message)
-          return Promise.reject(identity)
-        }
-        if (header.method === locateMemberMethod) return this.#locate(peer, theirs, body)
-        if (isSubscriptionMethod(header.method)) return subscriptions.handle(identity, header, body, cancellation)
-        return this.router(identity.caller, header, body, {
-          from: identity.kind,
-          signal: cancellation,
-          remainingMs,
-          token: identity.token
-        })
-      },
+      onCall,
       onUpdate: theirs => {
         theirHello = theirs
         this.#init.onHello?.(peer, theirs)

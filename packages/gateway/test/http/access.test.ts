@@ -21,6 +21,14 @@ test('a caller on another machine needs a token, and so does every caller if the
   expect(() => from('127.0.0.1', true)).toThrow('Bearer')
 })
 
+test('after a restart, only callers with a token wait for the newest revocations', async () => {
+  const { ask, tokens } = await startListener()
+  const { secret } = await tokens.create({ name: 'shop' })
+  tokens.revokeDuringDowntime('shop')
+  expect((await ask('GET /')).status).toBe(200)
+  expect((await ask('GET /', { 'instar-token': secret })).status).toBe(401)
+})
+
 test('cross-origin web pages, DNS rebinding and forwarded requests need a token', async () => {
   const { ask, tokens } = await startListener()
   const { secret } = await tokens.create({ name: 'shop' })

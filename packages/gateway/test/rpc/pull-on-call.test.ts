@@ -31,7 +31,7 @@ async function startRpc(peer: TestPeer, network: string): Promise<PeerRpcService
     }
   }
   const rpc = new PeerRpcService({
-    access: { createChannelGuard: caller => () => ({ caller, kind: 'member' }) },
+    access: { createChannelGuard: caller => () => ({ caller, kind: 'member' }), catchUp: undefined },
     versionLog: () => [],
     overlay: peer.overlay,
     hello: () => ({ format: { min: 1, max: 1 }, network, role: 'peer', versions: [], instar: '0.0.0' }),

@@ -1,6 +1,8 @@
 import { CallError } from '@instar/core'
 import { Channel, Libp2pTransport, rpcProtocol, type CallHandler, type RpcHello } from '@instar/rpc'
+import { createTokenProof } from '@instar/rpc/token'
 import { afterEach, describe, expect, it, vi } from 'vitest'
+import { createAccess } from '../access-kit.js'
 import { chainId, createOutgoingCall, network, startCaller as start, stopCallers } from '../callers.js'
 
 afterEach(stopCallers)
@@ -13,6 +15,17 @@ describe('calls between peers', () => {
     expect(b.seen).toMatchObject([{ hops: 1, trail: `set.ask at …${a.id.slice(-8)}` }])
     // Two calls are counted, because the first call also opened a session.
     expect(b.rpc.received.countPerVersion()).toEqual({ 1: { calls: 2, disallowed: 0, errors: 0 } })
+  })
+
+  it('wait for the newest revocations of a restarted peer if the caller has a token', async () => {
+    const { access, tokens } = await createAccess()
+    const { secret } = await tokens.create({ name: 'shop' })
+    const { rpc } = await start({ access })
+    const { channel } = await rpc.connectClient('client', { token: createTokenProof(secret, network, 'client') })
+    const header = { version: 1, className: 'set', method: 'has', seq: 0, doneBelow: 0, remainingMs: 5000 }
+    await channel.request(header, new Uint8Array())
+    tokens.revokeDuringDowntime('shop')
+    await expect(channel.request(header, new Uint8Array())).rejects.toMatchObject({ code: 'NotAdmitted' })
   })
 
   it('use one stream for each pair of peers, in both directions', async () => {

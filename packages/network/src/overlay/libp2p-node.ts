@@ -136,7 +136,7 @@ export async function createNode(init: Libp2pNodeInit): Promise<Libp2pNode> {
 }
 
 /** Stops the node, but waits at most a few seconds. libp2p waits for the remote end of each connection, and that end may be dead. */
-export async function stopLibp2pNode(node: Libp2pNode, log: Logger): Promise<void> {
+export async function stopLibp2pNode(node: Libp2p, log: Logger): Promise<void> {
   if (!(await waitAtMost(stopTimeoutMs, Promise.resolve(node.stop()))))
     log.warn({ stopTimeoutMs }, 'libp2p did not stop in time; the process ends without waiting for it')
 }

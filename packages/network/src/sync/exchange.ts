@@ -1,6 +1,6 @@
 import { InstarError, omitUndefined } from '@instar/core'
 import type { TrustHeads } from '@instar/signer'
-import type { SyncCredentialManager } from './credentials.js'
+import type { SyncCredential, SyncCredentialManager } from './credentials.js'
 import { readStoredAnnouncement } from '../overlay/announcement-envelope.js'
 import type { AnnouncementService } from '../overlay/announcements.js'
 import { syncLimits } from '../overlay/limits.js'
@@ -94,7 +94,7 @@ export async function initiateSyncExchange(
   const hello = expectType(await frames.receive(), 'hello')
   processHello(init, hello, peer)
   init.credentials?.recordResponse(peer, hello.isWithheld === true)
-  const pulled = await pullDocuments(init, frames, hello, peer)
+  const pulled = await pullDocuments(init, frames, hello, peer, () => init.credentials?.selectOwnCredential(peer) ?? {})
   if (wasUnknown) learnAddresses(init, hello, peer)
   // Process announcements last. The new trust documents are needed to check whether the senders are admitted.
   await ingestHelloPayload(init, hello, peer)
@@ -121,11 +121,43 @@ export async function initiateSyncExchange(
   return { ...pulled, isNewcomer: announcements.namedPeers.has(peer) && !hasJoined }
 }
 
+/**
+ * Runs the initiating side of an exchange that needs no roster. It fetches the missing trust documents from a member, and ignores everything
+ * else in that member's hello. Returns whether this peer now has all documents of that member.
+ */
+export async function exchangeDocumentsOnly(
+  init: Pick<SyncExchangeInit, 'trust' | 'network'>,
+  frames: SyncMessageStream,
+  peer: string,
+  credential: SyncCredential
+): Promise<boolean> {
+  const { trust, network } = init
+  const { version, chainId } = trust.newest()
+  await frames.send({
+    type: 'hello',
+    network,
+    clockMs: Date.now(),
+    credential,
+    version,
+    chainId,
+    heads: trust.heads(),
+    certificates: [],
+    peers: [],
+    digest: [],
+    known: [],
+    announcements: []
+  })
+  const hello = expectType(await frames.receive(), 'hello')
+  if (hello.network !== network || hello.isWithheld === true) return false
+  return (await pullDocuments(init, frames, hello, peer, () => credential)).outcome === 'all'
+}
+
 async function pullDocuments(
-  init: SyncExchangeInit,
+  init: Pick<SyncExchangeInit, 'trust' | 'pulledBytesMax'>,
   frames: SyncMessageStream,
   hello: SyncHello,
-  peer: string
+  peer: string,
+  selectCredential: () => SyncCredential
 ): Promise<Omit<SyncPullResult, 'isNewcomer'>> {
   const { trust, pulledBytesMax = syncLimits.pulledBytesMax } = init
   let taken = false
@@ -134,7 +166,7 @@ async function pullDocuments(
     if (pages >= syncLimits.pagesMax || (pages > 0 && frames.receivedBytes >= pulledBytesMax))
       return { heads: hello.heads, outcome: 'more' }
     const heads = trust.heads()
-    await frames.send({ type: 'pull', heads, credential: init.credentials?.selectOwnCredential(peer) ?? {} })
+    await frames.send({ type: 'pull', heads, credential: selectCredential() })
     const { documents } = expectType(await frames.receive(), 'documents')
     let hasNewDocument = false
     for (const document of documents) {

@@ -74,6 +74,7 @@ export function createOperatorComponents(
       address: config.metrics,
       log,
       metrics: () => control.metrics(),
+      catchUp: () => parts.access.catchUp,
       admitsRemote: secret =>
         !parts.credentials.isPrivate() || !(parts.access.findTokenBySecret(secret) instanceof CallError)
     })

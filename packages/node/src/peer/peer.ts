@@ -12,7 +12,7 @@ import type { RunningListener } from '@instar/gateway'
 import { isHostCommand, killOrphanedHosts, listInstallationPaths } from '@instar/host'
 import { loadStateVersion } from '@instar/driver'
 import { detectSandbox } from '@instar/sandbox'
-import { openOnlineSigner } from '@instar/network'
+import { fetchDocumentsBeforeStart, openOnlineSigner } from '@instar/network'
 import {
   assertNotRestoring,
   assertSupportedDataFormat,
@@ -21,7 +21,7 @@ import {
 } from '@instar/network/store'
 import { dataPaths, removeDirectory, symlinkSafeFs } from '@instar/disk'
 import { assertNotOverwrittenByOlderCopy, snapshotStoreOf } from '@instar/program'
-import { enableBufferGc } from '@instar/rpc'
+import { enableBufferGc, signalWithTimeout, waitAtMost } from '@instar/rpc'
 import type { ClientOf, Contract } from '@instar/simulator-runtime'
 import { toJournalEntries } from '../engine/engine.js'
 import { parseFaults } from '../engine/faults.js'
@@ -52,6 +52,11 @@ const releaseClientsAfterMs = 10_000
  */
 const firstStartWaitMsMax = 300_000
 const lowCallsPerSecond = 100
+/**
+ * How long callers with a token wait at most for the newest trust documents after a start. The wait is limited, so that a peer without
+ * neighbours still serves.
+ */
+const catchUpMsMax = 3000
 
 /**
  * Opens a data directory and creates a peer with it. The peer starts to work only when `start` is called.
@@ -127,6 +132,8 @@ export class Peer extends PeerEventTarget {
   readonly #parts: PeerComponents
   readonly #stopping: AbortController
   readonly #stopped = Promise.withResolvers<undefined>()
+  /** Resolves when this peer has fetched the trust documents of a member, or knows no member to ask. */
+  readonly #caughtUp = Promise.withResolvers<undefined>()
   /** Resolves when the peer has stopped for any reason. Rejects if it stopped because of an error. */
   readonly stopped: Promise<void> = this.#stopped.promise
   #http: RunningListener | undefined
@@ -299,8 +306,13 @@ export class Peer extends PeerEventTarget {
       // its initial version from these neighbours' announcements (R21).
       void admission.waitForRechecks().then(() => engine.input({ fact: 'synced', peer, isNewcomer }))
       renewal?.markCaughtUp()
+      // A stranger could withhold a revocation.
+      if (parts.announcements.namedPeers.has(peer) || parts.announcements.isAdmitted(peer))
+        this.#caughtUp.resolve(undefined)
     })
+    if (config.bootstrap.length === 0 && engine.state.roster.size === 0) this.#caughtUp.resolve(undefined)
     this.#assertNotStopped()
+    this.#maybeHoldTokens()
     await overlay.start()
     renewal?.start()
     // A peer normally syncs with its neighbours before it renews the signatures of trust documents. The first peer of a network has no
@@ -331,14 +343,35 @@ export class Peer extends PeerEventTarget {
     await this.#startCore({ isLoadingRoster: true })
     // Open the control socket before the slow load. Otherwise an `instar` command would report that no peer is running.
     await parts.server.start(this.#starting)
-    if (await maybeStartServiceBeforeLoadingRoster(parts)) {
-      await this.#maybeStartListeners()
-      await awaitEarlyServiceStart(parts)
-    }
+    await Promise.all([this.#fetchDocuments(), this.#maybeServeEarly()])
     await this.#loadRoster()
     parts.engine.input({ fact: 'rosterLoaded' })
     parts.host.membersChanged()
     await parts.engine.settled()
+  }
+
+  async #maybeServeEarly(): Promise<void> {
+    if (!(await maybeStartServiceBeforeLoadingRoster(this.#parts))) return
+    this.#maybeHoldTokens()
+    await this.#maybeStartListeners()
+    await awaitEarlyServiceStart(this.#parts)
+  }
+
+  async #fetchDocuments(): Promise<void> {
+    const { config, directory, trust, admission, log, signal } = this.#parts
+    const [{ identity, store }, { network, bootstrap }] = [directory, config]
+    const onFetched = (): void => this.#caughtUp.resolve(undefined)
+    await fetchDocumentsBeforeStart(
+      { identity, store, network, bootstrap, trust, admission, log, onFetched },
+      signalWithTimeout(signal, catchUpMsMax)
+    )
+    // New revocations start a check of the roster, which must not run while the roster loads.
+    await admission.waitForRechecks()
+  }
+
+  /** Call it before the first port opens. A token may have been revoked while this peer was down. */
+  #maybeHoldTokens(): void {
+    if (!this.#hasListeners) this.#parts.access.holdTokensUntil(waitAtMost(catchUpMsMax, this.#caughtUp.promise))
   }
 
   async #loadRoster(): Promise<void> {

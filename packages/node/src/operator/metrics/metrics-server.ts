@@ -19,6 +19,8 @@ export interface MetricsServerInit {
    * caller is allowed.
    */
   readonly admitsRemote?: (secret: string) => boolean
+  /** Returns a promise while tokens cannot be checked yet. A request with a token waits for it. */
+  readonly catchUp?: () => Promise<void> | undefined
   readonly log: Logger
 }
 
@@ -37,7 +39,9 @@ export class MetricsServer {
 
   constructor(init: MetricsServerInit) {
     this.#init = init
-    this.#server = createServer((request, response) => {
+    const serve = (request: IncomingMessage, response: ServerResponse): void => {
+      const waiting = request.headers.authorization === undefined ? undefined : init.catchUp?.()
+      if (waiting !== undefined) return void waiting.then(() => serve(request, response))
       const rejection =
         validateRequest(request, isLoopback(this.#boundAddress()?.address)) ?? validateBearerToken(request, init)
       if (rejection !== undefined) return sendResponse(response, ...rejection)
@@ -49,7 +53,8 @@ export class MetricsServer {
           sendResponse(response, 500, `The metrics could not be read: ${messageOf(thrown)}.\n`)
         }
       )
-    })
+    }
+    this.#server = createServer(serve)
     limitConnections(this.#server, connectionsMax)
   }
 
