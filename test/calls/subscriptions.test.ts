@@ -75,6 +75,14 @@ class Notes {
 }
 
 const notesClass = defineClass(notes, Notes)
+const brokenNotesClass = defineClass(
+  notes,
+  class extends Notes {
+    override async get(key: string): Promise<string> {
+      throw new Error(`a new bug with ${await super.get(key)}`)
+    }
+  }
+)
 
 async function serve(
   versions: TestObjectInit['versions'] = [notesClass, notesClass],
@@ -83,6 +91,8 @@ async function serve(
   const directory = await mkdtemp(join(tmpdir(), 'instar-watch-'))
   const clock = { nowMs: 0 }
   const runs: HostCallHeader[] = []
+  /** The failed runs, and how many of them count towards the version's health. */
+  const errors = { all: 0, counted: 0 }
   let switching: Promise<unknown> | undefined
   const object = await createTestObject({
     versions,
@@ -106,7 +116,11 @@ async function serve(
         if (header.watchId !== undefined) runs.push(header)
         await switching
         const { className: _any, ...request } = header
-        return object.host.call({ ...request, args, signal })
+        return object.host.call({ ...request, args, signal }).catch((thrown: unknown) => {
+          errors.all++
+          if (header.takeJudged?.('error') ?? true) errors.counted++
+          throw thrown
+        })
       }
     }
   })
@@ -114,7 +128,7 @@ async function serve(
     await (switching = change)
     kit.subscriptions.invalidate('all')
   }
-  return { ...kit, object, clock, runs, switchBy, put: object.at(1, notes).put }
+  return { ...kit, object, clock, runs, errors, switchBy, put: object.at(1, notes).put }
 }
 
 const nextOfAll = (watchers: ReadonlyArray<{ next(): Promise<unknown> }>) =>
@@ -247,6 +261,52 @@ describe('a subscription', () => {
     await put('a', 'bug')
     expect(await nextOfAll(both)).toEqual(['OutOfContract', 'OutOfContract'])
     expect(both.map(each => each.message.includes('ada'))).toEqual([true, false])
+  })
+
+  it('counts a failure once for the health, whichever side retries', async () => {
+    const { watch, object, put, setRoute, switchBy, errors } = await serve()
+    const tab = watch('get', ['a'])
+    await tab.next()
+    setRoute(1, { isProvisional: true })
+    await switchBy(object.upgrade())
+    await put('a', 'fine')
+    await tab.next()
+    await put('a', 'bug')
+    await expect.poll(() => errors.all).toBeGreaterThan(1)
+    tab.close()
+    const { lastEventId } = tab
+    for (const options of [{ lastEventId }, { lastEventId }, {}])
+      expect(await watch('get', ['a'], options).next()).toBe('OutOfContract')
+    expect(errors.counted).toBe(1)
+    await watch('get', ['a'], { lastEventId, caller: 'bob', account: 'bob' }).next()
+    expect(errors.counted).toBe(2)
+  })
+
+  it('counts a timeout of its first run once, although the client retries', async () => {
+    let counted = 0
+    const call = ({ takeJudged }: HostCallHeader) => {
+      if (takeJudged?.('error') ?? true) counted++
+      return Promise.reject(new CallError('DeadlineExceeded', { message: 'hangs' }))
+    }
+    const { watch, record } = createSubscriptions({ host: { call } })
+    for (let i = 0; i < 3; i++) await watch('get', ['a']).next()
+    expect([counted, record.countPerVersion()[1]?.errors]).toEqual([1, 1])
+  })
+
+  it.each([
+    ['each retry', 'no write', undefined, true],
+    ['each retry', 'a write to another key', 'b', true],
+    ['one failure', 'a write to its key', 'a', false]
+  ])('counts %s if its query stops working after a switch and %s', async (_count, _write, key, countsAll) => {
+    const { watch, object, put, setRoute, subscriptions, errors } = await serve([notesClass, brokenNotesClass])
+    await watch('get', ['a']).next()
+    setRoute(1, { isProvisional: true })
+    await object.upgrade()
+    // The peer sends the commands that have waited for the switch before it reruns the queries.
+    if (key !== undefined) await put(key, 'written')
+    subscriptions.invalidate('all')
+    await expect.poll(() => errors.all).toBeGreaterThan(2)
+    expect(errors.counted).toBe(countsAll ? errors.all : 1)
   })
 
   it('outlasts a bug that concerns only another member of its group', async () => {

@@ -34,12 +34,12 @@ export const createHostPlan = (change: Partial<HostPlan> = {}): HostPlan => ({
   ...change
 })
 
-/** Gives each test of the calling file a new folder with the faulty counter, and stops the host afterwards. */
-export function useWatchedHost(): void {
+/** Gives each test of the calling file a new folder with the source of a counter, and stops the host afterwards. */
+export function useWatchedHost(source = faultyCounterSource): void {
   beforeEach(async () => {
     folder = await mkdtemp(join(tmpdir(), 'instar-watch-'))
     await mkdir(join(folder, 'modules'))
-    await writeFile(join(folder, 'modules', 'counter.mjs'), faultyCounterSource)
+    await writeFile(join(folder, 'modules', 'counter.mjs'), source)
     await writeFile(join(folder, 'modules', 'upgrade.mjs'), `export { upgrade as default } from './counter.mjs'`)
     exits = []
     faults = []

@@ -10,6 +10,7 @@ import {
 } from '@instar/core'
 import type { ConfigValues } from './definition/config.js'
 import { CallRunner } from './call/call-runner.js'
+import { untrackedMonotonicMs } from './watch/clock-reads.js'
 import { DeadlineScheduler } from './deadlines.js'
 import { describeFacade } from './call/dispatch.js'
 import { createUpgradingError } from './code/call-errors.js'
@@ -95,7 +96,7 @@ export class HostRuntime {
   constructor(given: HostRuntimeInit) {
     const init = { ...given, outgoing: withContractFallback(given.outgoing, () => this.#code) }
     const limits = { ...resolveHostLimits(init.plan), ...init.limits }
-    const deadlines = init.deadlines ?? new DeadlineScheduler(() => performance.now())
+    const deadlines = init.deadlines ?? new DeadlineScheduler(untrackedMonotonicMs)
     this.#deadlines = deadlines
     this.#init = init
     this.#plan = init.plan

@@ -73,8 +73,11 @@ export interface HostRuntimeInit {
    * during `open`, and after each conversion.
    */
   readonly onUnconvertedCalls?: (revisions: readonly number[]) => void
-  /** Reports the `watchId` of each query whose result may have changed. An id can be reported even before the host has responded to that query. */
-  readonly onStale?: (ids: readonly number[]) => void
+  /**
+   * Reports the `watchId` of each query whose result may have changed, or `all` if the code has changed. An id can be reported even before
+   * the host has responded to that query.
+   */
+  readonly onStale?: (ids: readonly number[] | 'all') => void
   readonly limits?: Partial<HostRuntimeLimits>
 }
 

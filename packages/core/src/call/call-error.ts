@@ -90,6 +90,8 @@ export interface CallErrorDetail {
    * run, not just this attempt (§12).
    */
   readonly isStored?: true
+  /** True if a watched query has failed after reading data that was written since the last switch. Only a host sends this field, to its peer. */
+  readonly hasReadNewData?: true
   readonly retryAfterMs?: number
   readonly served?: readonly [low: number, high: number]
   /** The newest version whose descriptor the peer trusts. A caller on an older version can fetch that descriptor and upgrade (§14). */

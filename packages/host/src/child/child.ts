@@ -19,6 +19,7 @@ import {
   isUnawaitedCallError,
   type OutgoingCall,
   type SimulationObjectFailure,
+  trackClockReads,
   TransformRehearsal
 } from '@instar/simulator-runtime/host'
 import { serveEnvelopedCall } from '../protocol/envelope.js'
@@ -59,6 +60,7 @@ let redact: Redactor | undefined
 const crashExitCode = 70
 
 enableBufferGc()
+trackClockReads()
 const [stallMs = 0, memoryMiB = 0, heapMiB = 0] = process.argv.slice(2).map(Number)
 const watchdog = new Watchdog({ stallMs, memoryMiB, heapMiB }, () => (channel?.counters().serving ?? 0) > 0)
 

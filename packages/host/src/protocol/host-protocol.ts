@@ -109,8 +109,8 @@ export interface HostEvents {
   simulationFailed: SimulationObjectFailure
   /** The version on trial has written an entry that the old class cannot read (§8). The value identifies the entry. */
   unreadable: string
-  /** The ids of the watched-query runs whose results are stale because of a write. */
-  stale: readonly number[]
+  /** The ids of the watched-query runs whose results are stale because of a write, or `all` if the code has changed. */
+  stale: readonly number[] | 'all'
   /** The counts of recently completed outgoing calls and of their errors (§15). */
   callsEnded: OutgoingCallCounts
   /** The revisions (versions of the contract) that have pending timers; see `HostRuntimeInit.onTimers`. */

@@ -437,7 +437,7 @@ export class HostProcess {
         simulationFailed: failed => init.onSimulationFailed?.({ ...failed, cause: redact(failed.cause) }),
         unreadable: cause => init.onUnreadable?.(redact(cause)),
         callsEnded: tally => init.onCallsEnded?.(redact(tally)),
-        stale: ids => init.onStale?.(Array.isArray(ids) ? ids : []),
+        stale: ids => init.onStale?.(ids === 'all' || Array.isArray(ids) ? ids : []),
         timers: revisions => init.onTimers?.(revisions),
         unconvertedCalls: revisions => init.onUnconvertedCalls?.(revisions),
         exception: report => {

@@ -23,7 +23,8 @@ export function encodeCallError(error: CallError): Uint8Array {
 export function decodeCallError(payload: Uint8Array): CallError {
   const json = parseBoundedJson(payload, failureBounds)
   const fields = json.verdict === 'accept' && isRecord(json.value) ? json.value : {}
-  const { code, message, executed, isStored, retryAfterMs, served, newest, by, reason, http, location } = fields
+  const { code, message, executed, isStored, hasReadNewData, retryAfterMs } = fields
+  const { served, newest, by, reason, http, location } = fields
   const text =
     typeof message === 'string' ? message.slice(0, textCharactersMax) : 'the peer sent an error that cannot be read'
   if (typeof code !== 'string' || !isCallErrorCode(code)) {
@@ -35,6 +36,7 @@ export function decodeCallError(payload: Uint8Array): CallError {
     executed: executed === 'no' || executed === 'yes' ? executed : 'unknown',
     ...omitUndefined({
       isStored: isStored === true ? (true as const) : undefined,
+      hasReadNewData: hasReadNewData === true ? (true as const) : undefined,
       retryAfterMs: isCount(retryAfterMs) ? retryAfterMs : undefined,
       served: isRange(served) ? served : undefined,
       newest: isCount(newest) ? newest : undefined,

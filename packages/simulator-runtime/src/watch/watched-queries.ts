@@ -9,6 +9,7 @@ import { encodeValue } from '../codec/codec.js'
 import type { HostCallRequest } from '../host-types.js'
 import { isKeyInRange, type ByteKey, type WriteLayer } from '../state/write-layer.js'
 import { allStatesKeyRange } from '../state/key-spaces.js'
+import { recordClockReads } from './clock-reads.js'
 import { SubscriptionHistoryIds } from './history-ids.js'
 import { type KeysAndRangesRead, QueryReadIndex } from './read-index.js'
 import { QueryReadSet, type QueryDependency } from '../state/read-set.js'
@@ -29,7 +30,7 @@ export interface WatchedQueryResult {
 
 interface WatchedQueryTrackerInit extends Pick<HostComponents, 'store' | 'simulations'> {
   readonly bytesMax: number
-  readonly onStale: ((ids: readonly number[]) => void) | undefined
+  readonly onStale: ((ids: readonly number[] | 'all') => void) | undefined
 }
 
 /** The keys that were written since a running query took its snapshot. */
@@ -52,6 +53,8 @@ export class WatchedQueryTracker {
   readonly #index: QueryReadIndex
   readonly #histories: SubscriptionHistoryIds
   readonly #running = new Set<ConcurrentWrites>()
+  /** The keys that were written since the code last changed. Undefined after `missedKeysMax` writes: every key then counts as written. */
+  #writtenSinceSwitch: ByteKey[] | undefined = []
 
   constructor(init: WatchedQueryTrackerInit) {
     this.#init = init
@@ -78,7 +81,9 @@ export class WatchedQueryTracker {
     try {
       // A watched query must not call other peers. Throw that error only after the query has ended. Inside the query, the author's code
       // could catch the error, or a simulation object that forwards the query would be blamed for it.
-      const bytes = await call({ ...request, reads }).finally(() => assertNoPeerCalls(name, reads))
+      const bytes = await recordClockReads(reads, () => call({ ...request, reads })).finally(() =>
+        assertNoPeerCalls(name, reads)
+      )
       const { keys, ranges, headers, inputs } = reads
       if (inputs.has('members')) keys.add(membersKey)
       if (hasRead({ keys, ranges }, missed)) this.#init.onStale?.([id])
@@ -90,6 +95,10 @@ export class WatchedQueryTracker {
         headers: [...headers].sort(),
         inputs: [...inputs]
       } satisfies WatchedQueryResult)
+    } catch (thrown) {
+      const written = { keys: new Set(this.#writtenSinceSwitch), isEverything: this.#writtenSinceSwitch === undefined }
+      if (!(thrown instanceof CallError) || !hasRead(reads, written)) throw thrown
+      throw new CallError(thrown.code, { ...thrown.detail, hasReadNewData: true })
     } finally {
       this.#running.delete(missed)
     }
@@ -102,7 +111,7 @@ export class WatchedQueryTracker {
 
   /** Reports a query run as stale if it has read a key that this batch writes. Call this method once the batch is visible to queries. */
   invalidateWritten({ entries }: WriteLayer): void {
-    if (this.#index.isEmpty && this.#running.size === 0) return
+    if (this.#index.isEmpty && this.#running.size === 0 && this.#writtenSinceSwitch === undefined) return
     this.#invalidate([...entries.keys()].filter(key => isKeyInRange(allStatesKeyRange, key)))
   }
 
@@ -115,10 +124,13 @@ export class WatchedQueryTracker {
     for (const missed of this.#running) missed.isEverything = true
     const ids = [...this.#index.ids()]
     this.forget(ids)
-    if (ids.length > 0) this.#init.onStale?.(ids)
+    this.#writtenSinceSwitch = []
+    if (ids.length > 0) this.#init.onStale?.('all')
   }
 
   #invalidate(keys: readonly ByteKey[]): void {
+    if ((this.#writtenSinceSwitch?.length ?? 0) + keys.length > missedKeysMax) this.#writtenSinceSwitch = undefined
+    this.#writtenSinceSwitch?.push(...keys)
     for (const missed of this.#running) {
       missed.isEverything ||= missed.keys.size + keys.length > missedKeysMax
       if (!missed.isEverything) for (const key of keys) missed.keys.add(key)

@@ -119,8 +119,8 @@ describe('a conversion in place', () => {
   })
 
   it('reruns a live query for a write, and not for the sweep', async () => {
-    const stale: number[] = []
-    const { object, write, watch } = await start([rename], { onStale: ids => stale.push(...ids) })
+    const stale: Array<number | 'all'> = []
+    const { object, write, watch } = await start([rename], { onStale: ids => stale.push(...[ids].flat()) })
     await object.upgrade()
     await object.commit()
     await watch(1)(v2, ({ notes }) => notes.get('a'))

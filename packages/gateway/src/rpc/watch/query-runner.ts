@@ -7,7 +7,8 @@ import { contractMethodName, decodeValue, encodeValue } from '@instar/simulator-
 import type { WatchedQueryResult } from '@instar/simulator-runtime/host'
 import { validateWatchScope } from '../../access/scope.js'
 import { routeCall, type RouterInit, type RoutingDecision } from '../router.js'
-import type { FinishedQueryRun } from './subscriber.js'
+import { SubscriptionHealthFilter } from './health-filter.js'
+import type { FinishedQueryRun, Subscriber } from './subscriber.js'
 import type { WatchRequest } from './subscription.js'
 
 export interface QueryRunnerInit extends Pick<RouterInit, 'routes' | 'host' | 'record'> {
@@ -19,22 +20,16 @@ export interface QueryRunnerInit extends Pick<RouterInit, 'routes' | 'host' | 'r
 
 const rerunTimeoutMs = 30_000
 const notYetRetryAfterMs = 200
-/**
- * After a switch, at most this many reruns of each watched query method count towards the version's health. More reruns would outweigh the
- * real calls of users. The limit for errors is high enough that reruns alone can fail a bad version, even if the only clients are idle
- * pages.
- */
-const healthRerunsMax = { success: 10, error: 20 }
 const neverAborted = new AbortController().signal
 
 /**
  * Runs watched queries in the host. In statistics, a subscription's first run counts as an ordinary call. If the subscriber has
- * reconnected, even the first run counts as a rerun.
+ * reconnected, or retries after a failure, even the first run counts as a rerun.
  */
 export class QueryRunner {
   readonly #init: QueryRunnerInit
   readonly #bootMark: string
-  readonly #healthRerunCounts = new Map<string, number>()
+  readonly #health = new SubscriptionHealthFilter()
 
   constructor(init: QueryRunnerInit) {
     this.#init = init
@@ -51,12 +46,8 @@ export class QueryRunner {
     return token === undefined || token instanceof CallError ? token : validateWatchScope(token, request.header)
   }
 
-  /**
-   * Resets the counts of reruns after a switch. Only a limited number of reruns count towards a version's health, and the new code gets a
-   * fresh allowance.
-   */
   noteSwitch(): void {
-    this.#healthRerunCounts.clear()
+    this.#health.noteSwitch()
   }
 
   /** Resolves when the host has responded to a trivial call, even with an error. */
@@ -79,36 +70,43 @@ export class QueryRunner {
    * Runs a query once, and returns its result or its error. Never rejects. If a rerun fails with an error that a rollback or an upgrade may
    * resolve, `retryAfterMs` is set on that error.
    */
-  async run(
-    number: number,
-    request: WatchRequest,
-    isRerun: boolean,
-    signal: Cancellation
-  ): Promise<FinishedQueryRun | CallError> {
+  async run(number: number, subscriber: Subscriber, signal: Cancellation): Promise<FinishedQueryRun | CallError> {
+    const { request } = subscriber
+    this.#health.maybeResumeFailure(subscriber)
+    const isRerun = subscriber.hasResult || request.lastEventId !== undefined
+    const isCall = !isRerun && subscriber.failure === undefined
     const before = this.route(request)
     const outcome =
       'refusal' in before
         ? before.refusal
-        : await this.#call({ number, revision: before.revision, isRerun }, request, signal).catch((thrown: unknown) => {
-            // Route the request again. The call may have waited for a switch, and that switch may have retired the called version.
-            const after = this.route(request)
-            if ('refusal' in after) return after.refusal
-            const error = toCallError(thrown, 'the host failed: ')
-            return (before.isProvisional ?? after.isProvisional) && isRerun
-              ? addRetryHintIfImplementationError(error)
-              : error
-          })
-    if (!isRerun)
+        : await this.#call({ number, revision: before.revision, isRerun, isCall }, subscriber, signal).catch(
+            (thrown: unknown) => {
+              // Route the request again. The call may have waited for a switch, and that switch may have retired the called version.
+              const after = this.route(request)
+              if ('refusal' in after) return after.refusal
+              const error = toCallError(thrown, 'the host failed: ')
+              return (before.isProvisional ?? after.isProvisional) && isRerun
+                ? addRetryHintIfImplementationError(error)
+                : error
+            }
+          )
+    if (isCall)
       this.#init.record.add(request.caller, request.header, outcome instanceof CallError ? outcome.code : 'ok')
-    return outcome
+    if (!(outcome instanceof CallError)) return outcome
+    this.#health.recordFailure(subscriber, outcome, isCall)
+    // Do not tell the caller about writes to data that it may not read.
+    const { hasReadNewData: _, ...detail } = outcome.detail
+    return new CallError(outcome.code, detail)
   }
 
   async #call(
-    { number, revision, isRerun }: { number: number; revision: number; isRerun: boolean },
-    { caller, header: { version, className, method, remainingMs }, headers = [], args }: WatchRequest,
+    { number, revision, isRerun, isCall }: { number: number; revision: number; isRerun: boolean; isCall: boolean },
+    subscriber: Subscriber,
     signal: Cancellation
   ): Promise<FinishedQueryRun> {
     const { host, plan } = this.#init
+    const { caller, headers = [], args } = subscriber.request
+    const { version, className, method, remainingMs } = subscriber.request.header
     if (plan?.()?.object.program !== undefined)
       throw new CallError('Disallowed', { message: `${className} is a program, and only a class can be watched` })
     const header: HostCallHeader = {
@@ -121,7 +119,7 @@ export class QueryRunner {
       doneBelow: 0,
       watchId: number,
       remainingMs: isRerun ? rerunTimeoutMs : remainingMs,
-      takeJudged: isRerun ? outcome => this.#shouldCountForHealth(`${method}/${revision}`, outcome) : undefined
+      takeJudged: isCall ? undefined : this.#health.createJudge(subscriber, revision)
     }
     const response = isHttpCaller(caller)
       ? fromResultEnvelope(await host.call(header, toRequestEnvelope('GET', headers, args), signal))[2]
@@ -131,13 +129,6 @@ export class QueryRunner {
     // Subscribers treat a new history id as a reset.
     const id = plan?.()?.durability === 'disk' ? history : history + this.#bootMark
     return { ...run, number, id, digest: id + hash('sha256', run.bytes, 'base64') }
-  }
-
-  #shouldCountForHealth(route: string, outcome: 'success' | 'error'): boolean {
-    const key = `${outcome} ${route}`
-    const count = this.#healthRerunCounts.get(key) ?? 0
-    this.#healthRerunCounts.set(key, count + 1)
-    return count < healthRerunsMax[outcome]
   }
 }
 

@@ -12,6 +12,14 @@ export interface FinishedQueryRun extends WatchResult, Pick<WatchedQueryResult, 
   readonly digest: string
 }
 
+/** A failure of a subscription, with all its retries. It lasts until the next result. */
+export interface SubscriptionFailure {
+  /** Whether the failure has counted towards the health of the running code. */
+  isCounted: boolean
+  /** Whether the query worked before a switch, and then failed although no write had touched its data. */
+  isCausedBySwitch: boolean
+}
+
 /** The quotas and callbacks that all subscribers of a peer share. */
 export interface SubscriberInit {
   readonly count: CallerQuota
@@ -28,6 +36,9 @@ export class Subscriber implements Subscription {
   readonly query: string
   /** A unique key that `toSharingKey` returns if this subscriber cannot share query runs with others. */
   readonly ownKey = randomUUID()
+  /** What has happened since the newest result: nothing, only a switch, or a write to its data. Without a result, it is `outdated` too. */
+  resultAge: 'current' | 'beforeSwitch' | 'outdated' = 'outdated'
+  failure: SubscriptionFailure | undefined
   readonly #init: SubscriberInit
   readonly #onReady: () => void
   readonly #firstRun: number
@@ -87,6 +98,8 @@ export class Subscriber implements Subscription {
     const before = this.#offered
     if (this.#isEnded || run.number < (before?.number ?? this.#firstRun)) return
     this.#offered = { number: run.number, digest: run.digest }
+    this.resultAge = 'current'
+    this.failure = undefined
     if (run.digest === before?.digest) return
     const rejection = this.#chargeMemory(run.bytes.byteLength)
     if (rejection === undefined) this.#setNext(run)

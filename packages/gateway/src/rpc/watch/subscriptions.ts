@@ -109,14 +109,16 @@ export class SubscriptionManager {
   invalidate(numbers: readonly number[] | 'all'): void {
     if (numbers === 'all') {
       this.#runner.noteSwitch()
-      for (const group of this.#groups.values()) this.#rerun(Object.assign(group, { failures: 0 }))
+      for (const group of this.#groups.values()) this.#rerunAfterSwitch(group)
       return
     }
     for (const number of numbers) {
       const group = this.#byRun.get(number)
       // Delete the run without notifying the host. The host stopped tracking the run when it reported it as stale.
       this.#byRun.delete(number)
-      if (group !== undefined) this.#rerun(group)
+      if (group === undefined) continue
+      markOutdated(group)
+      this.#rerun(group)
     }
   }
 
@@ -124,6 +126,17 @@ export class SubscriptionManager {
   stop(): void {
     const error = new CallError('Upgrading', { message: 'the peer is stopping', retryAfterMs: 1000 })
     for (const subscriber of this.#bySubscriber.keys()) subscriber.fail(error)
+  }
+
+  #rerunAfterSwitch(group: SubscriberGroup): void {
+    // A run that has waited for the switch may have failed once already. A query that has failed more often did not work before the switch.
+    if (group.failures > 1) markOutdated(group)
+    for (const member of group.members) {
+      if (member.resultAge === 'current') member.resultAge = 'beforeSwitch'
+      if (member.failure !== undefined) member.failure.isCounted = false
+    }
+    group.failures = 0
+    this.#rerun(group)
   }
 
   #rerun(group: SubscriberGroup): void {
@@ -139,12 +152,7 @@ export class SubscriptionManager {
     this.#closeToNewcomers(group, first)
     this.#setCurrent(group, number)
     group.running = new AbortController()
-    const outcome = await this.#runner.run(
-      number,
-      first.request,
-      first.hasResult || first.request.lastEventId !== undefined,
-      group.running.signal
-    )
+    const outcome = await this.#runner.run(number, first, group.running.signal)
     group.running = undefined
     const isStale = group.current !== number
     if (outcome instanceof CallError) this.#handleError(group, first, outcome)
@@ -159,6 +167,7 @@ export class SubscriptionManager {
     if (isStale) this.#rerun(group)
     else if (run.inputs.includes('time')) this.#timed.add(group)
     for (const member of group.members) member.offer(run)
+    if (isStale) markOutdated(group)
   }
 
   /**
@@ -182,6 +191,7 @@ export class SubscriptionManager {
     const { number, digest } = alike.delivered ?? run
     if (isStale || (number > run.number && digest !== run.digest)) this.#rerun(alike)
     for (const { member, group } of moved) if (group === alike) member.offer(run)
+    if (isStale) markOutdated(alike)
   }
 
   /**
@@ -281,6 +291,10 @@ export class SubscriptionManager {
   #releaseRun(number: number): void {
     if (this.#releasedRuns.push(number) === 1) setImmediate(() => this.#init.forgetRuns?.(this.#releasedRuns.splice(0)))
   }
+}
+
+function markOutdated({ members }: SubscriberGroup): void {
+  for (const member of members) member.resultAge = 'outdated'
 }
 
 /**
