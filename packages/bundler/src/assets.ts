@@ -1,5 +1,7 @@
 // Packs the assets of a class into its bundle. Pages and compiled scripts refer to other files by pinned URLs, which contain a hash of all
 // files. So the build first writes a placeholder for the hash, then hashes the files, and then replaces the placeholder.
+//
+// A page with a service worker keeps its plain URLs. The worker stores files by those URLs, and itself keeps each tab at one release.
 
 import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from 'node:fs'
 import { dirname, join, relative, resolve, sep } from 'node:path'
@@ -35,6 +37,9 @@ export interface AddAssetsToBundleInit extends Omit<BuildBundleInit, 'outDir'> {
 
 /** Stands in for the assets' id during the build. It has the same length as an id, so that source maps stay correct. */
 const assetsIdPlaceholder = 'INSTAR_ASSETS_ID_000'
+/** Matches a handler of the event `fetch`, or the use of Workbox from a CDN, whose handler is not among the assets. */
+const fetchHandlerPattern =
+  /\bonfetch\s*=|\baddEventListener\(\s*["'`]fetch["'`]|\bworkbox\.(precaching|routing|recipes)\b/
 const privateKeyPattern = /^-----BEGIN [A-Z ]*PRIVATE KEY-----\r?\n[\w+/]{40}/m
 
 /**
@@ -93,7 +98,8 @@ export function mayHaveAssets({ entry, files }: BuiltBundle): boolean {
 /** Builds the assets, and returns the files that a peer's HTTP gateway serves, sorted by path. */
 async function buildAssets(root: string, init: AddAssetsToBundleInit) {
   const found = loadFolder(root, init)
-  const prefix = `${pinnedAssetUrlPrefix}${assetsIdPlaceholder}`
+  const placeholder = `${pinnedAssetUrlPrefix}${assetsIdPlaceholder}`
+  const prefix = hasServiceWorker(found) ? undefined : placeholder
   const pages = [...found].flatMap(([path, bytes]) =>
     /\.html?$/i.test(path) ? new HtmlPage(path, bytes.toString()) : []
   )
@@ -105,7 +111,7 @@ async function buildAssets(root: string, init: AddAssetsToBundleInit) {
     if (files.has(path)) throw new Error(`${path.slice(1)} has the name of a compiled file; rename it`)
     files.set(path, bytes)
   }
-  for (const page of pages) files.set(page.path, Buffer.from(page.pinUrls(prefix, files)))
+  for (const page of pages) files.set(page.path, Buffer.from(page.rewriteUrls(prefix, files)))
   if (files.size === 0) throw new Error('the folder has no files to serve; build the page first')
   const sorted = [...files].sort(([a], [b]) => (a < b ? -1 : 1))
   const bytesTotal = sorted.reduce((sum, [, bytes]) => sum + bytes.byteLength, 0)
@@ -113,9 +119,14 @@ async function buildAssets(root: string, init: AddAssetsToBundleInit) {
   const hashes = JSON.stringify(sorted.map(([path, bytes]) => [path, computeNativeSha256(bytes)]))
   const id = computeNativeSha256(Buffer.from(hashes)).slice(0, assetsIdPlaceholder.length)
   for (const [, bytes] of sorted)
-    for (let at = bytes.indexOf(prefix); at >= 0; at = bytes.indexOf(prefix, at))
+    for (let at = bytes.indexOf(placeholder); at >= 0; at = bytes.indexOf(placeholder, at))
       bytes.write(id, at + pinnedAssetUrlPrefix.length)
   return { id, assets: sorted }
+}
+
+/** Whether a script is a service worker that responds to requests. A worker that only receives push messages does not count. */
+function hasServiceWorker(files: ReadonlyMap<string, Buffer>): boolean {
+  return [...files].some(([path, bytes]) => /\.m?js$/i.test(path) && fetchHandlerPattern.test(bytes.toString('latin1')))
 }
 
 /**

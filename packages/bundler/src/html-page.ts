@@ -60,9 +60,13 @@ export class HtmlPage {
     })
   }
 
-  /** Returns the text of the page, in which the URL of each loaded file begins with `prefix`. */
-  pinUrls(prefix: string, files: Files): string {
-    const edits = [...this.#pinImports(prefix), ...this.#tags.flatMap(tag => this.#pinTag(tag, prefix, files))]
+  /**
+   * Returns the text of the page, which loads the compiled form of its scripts. The URL of each loaded file begins with `prefix`. Without
+   * `prefix`, all other URLs stay as they are.
+   */
+  rewriteUrls(prefix: string | undefined, files: Files): string {
+    const imports = prefix === undefined ? [] : this.#pinImports(prefix)
+    const edits = [...imports, ...this.#tags.flatMap(tag => this.#rewriteTag(tag, prefix ?? '', files))]
     return edits
       .sort(([a], [b]) => a - b)
       .reduceRight((text, [from, to, added]) => text.slice(0, from) + added + text.slice(to), this.#text)
@@ -74,14 +78,14 @@ export class HtmlPage {
     return url?.origin === placeholderOrigin ? url : undefined
   }
 
-  #pinTag({ name, attributes, from, to }: Tag, prefix: string, files: Files): Edit[] {
+  #rewriteTag({ name, attributes, from, to }: Tag, prefix: string, files: Files): Edit[] {
     if (name === 'link' ? !loadingLink.test(attributes['rel'] ?? '') : !tagsWithSource.has(name)) return []
     const key = name === 'link' ? 'href' : 'src'
     const url = this.#resolve(attributes[key])
     if (url === undefined) return []
     const [path, pinned] = [unescape(url.pathname), prefix + url.pathname]
     const ending = isScriptSource(path) && !files.has(path) ? '.js' : ''
-    if (!files.has(path + ending)) return []
+    if (!files.has(path + ending) || prefix + ending === '') return []
     const hasStyles = name === 'script' && ending !== '' && files.has(`${path}.css`)
     const styles = hasStyles ? formatTag('link', { rel: 'stylesheet', href: `${pinned}.css` }) : ''
     return [[from, to, styles + formatTag(name, { ...attributes, [key]: pinned + ending + url.search + url.hash })]]

@@ -9,8 +9,11 @@ interface PageScriptsInit extends Omit<BuildBundleInit, 'outDir'> {
   readonly root: string
   /** The scripts that the pages load, such as `/app.ts`. */
   readonly sources: readonly string[]
-  /** The common prefix of the URLs by which the compiled files refer to each other. */
-  readonly prefix: string
+  /**
+   * The common prefix of the URLs by which the compiled files refer to each other. Without it, each script contains all its imports and
+   * images, because a service worker must know the name of each file.
+   */
+  readonly prefix: string | undefined
 }
 
 const copiedTypes = 'avif eot gif ico jpeg jpg otf png svg ttf wasm webp woff woff2'.split(' ')
@@ -27,7 +30,7 @@ export function isScriptSource(path: string): boolean {
  * @throws InstarError BundleBuildFailed
  */
 export async function compilePageScripts(init: PageScriptsInit): Promise<Map<string, Buffer>> {
-  const { root, sources, forDebugger = false } = init
+  const { root, sources, prefix, forDebugger = false } = init
   if (sources.length === 0) return new Map()
   const entry = resolve(init.entry)
   const { outputFiles } = await build({
@@ -36,7 +39,7 @@ export async function compilePageScripts(init: PageScriptsInit): Promise<Map<str
     outdir: root,
     write: false,
     bundle: true,
-    splitting: true,
+    splitting: prefix !== undefined,
     format: 'esm',
     platform: 'browser',
     target: 'es2022',
@@ -45,9 +48,9 @@ export async function compilePageScripts(init: PageScriptsInit): Promise<Map<str
     sourcemap: forDebugger && 'inline',
     // Keep licence comments inline. If the compiler collected them at the end of a file, it would add local paths.
     legalComments: 'inline',
-    publicPath: init.prefix,
+    publicPath: prefix ?? '',
     chunkNames: 'chunk.[hash]',
-    loader: Object.fromEntries(copiedTypes.map(type => [`.${type}`, 'file'])),
+    loader: Object.fromEntries(copiedTypes.map(type => [`.${type}`, prefix === undefined ? 'dataurl' : 'file'])),
     nodePaths: listInstarModuleFolders(),
     plugins: [keepAbsoluteUrls, createImportRestrictionPlugin(entry), createSourceReporterPlugin(init.onSource)],
     logLevel: 'silent'

@@ -90,6 +90,32 @@ test.for([
   expect(texts['/docs/index.html']).toBe(pinned)
 })
 
+test.for([
+  ['onfetch = event => event.respondWith(caches.match(event.request))', false],
+  ['self.addEventListener("fetch",t=>{})', false],
+  ['workbox.precaching.precacheAndRoute([])', false],
+  ["self.addEventListener('push', show)", true]
+] as const)('beside the worker %s, a page has pinned URLs: %s', async ([worker, isPinned]) => {
+  const html = '<script type=module src=a.js></script><link rel=stylesheet href=/a.css>'
+  const { texts } = await pack({ 'index.html': html, 'a.js': '', 'a.css': '', 'sw.js': worker })
+  expect(texts['/index.html'] !== html).toBe(isPinned)
+})
+
+test('compiles the script of a page with a service worker into files whose names the worker knows', async () => {
+  const { texts } = await pack({
+    ...page,
+    'app.tsx': "import '../look.css'; import logo from '../logo.svg'; console.log(logo, import('../chart.js'))",
+    'sw.js': 'onfetch = () => {}',
+    '../chart.js': 'export default 1',
+    '../look.css': 'a { color: red }',
+    '../logo.svg': '<svg/>'
+  })
+  expect(Object.keys(texts)).toEqual(['/app.tsx.css', '/app.tsx.js', '/index.html', '/sw.js'])
+  expect(texts['/index.html']).toBe(
+    '<link rel="stylesheet" href="/app.tsx.css"><script type="module" src="/app.tsx.js"></script>'
+  )
+})
+
 const link = (target: string) => (root: string) => symlinkSync(target, join(root, 'link'))
 
 test.for<[string, ...Parameters<typeof pack>]>([

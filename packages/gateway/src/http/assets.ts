@@ -7,6 +7,7 @@ import { CallError, pinnedAssetUrlPrefix, toUrlPath } from '@instar/core'
 import { ContractRoutes } from '../access/contract-routes.js'
 import { assertMayReadAssets } from '../access/scope.js'
 import type { AdmittedHttpExchange } from './exchange.js'
+import { hasHashInName } from './hashed-name.js'
 import type { RequestHead } from './request-head.js'
 import type { ServedVersionsSnapshot } from './route-request.js'
 import type { Asset } from './send-asset.js'
@@ -30,7 +31,11 @@ export interface ServedAssets {
   recent(): readonly AssetSet[]
 }
 
-type AssetChoice = { readonly set: AssetSet } & ({ readonly asset: Asset } | { readonly location: string })
+type AssetChoice = {
+  readonly set: AssetSet
+  /** Set if a request for the same URL goes to the service unless it is a navigation. */
+  readonly isOnlyForNavigation?: boolean
+} & ({ readonly asset: Asset } | { readonly location: string })
 
 const pinnedPath = new RegExp(`^${pinnedAssetUrlPrefix}([0-9a-f]+)(/.*)$`)
 const htmlPath = /\.html?$/i
@@ -50,8 +55,9 @@ export function maybeServeAsset(
   const isPinned = head.path.startsWith(pinnedAssetUrlPrefix)
   const choice = isPinned ? choosePinnedAsset(head, assets) : chooseUnpinnedAsset(head, assets, served)
   // The same URL can return an HTML page or the result of a query, depending on `Accept`. Without `Vary`, the browser's back button could
-  // show the cached query result instead of the page.
-  if (!isPinned) exchange.response.setHeader('vary', 'Accept')
+  // show the cached query result instead of the page. Other files must not have this `Vary`, because a service worker stores them with
+  // another `Accept` than the page sends, and would not find them offline.
+  if (choice === undefined || choice.isOnlyForNavigation === true) exchange.response.setHeader('vary', 'Accept')
   if (choice === undefined) return undefined
   if (token !== undefined) assertMayReadAssets(token, choice.set.className)
   if ('asset' in choice)
@@ -90,23 +96,27 @@ function chooseUnpinnedAsset(
   if ((isPage ? declared : methods).some(method => !method.path.includes('{'))) return undefined
   const set = assets.forVersion(head.version)
   const file = path.endsWith('/') ? `${path}index.html` : path
-  if (isPage) return findAsset(set, file) ?? (declared.length === 0 ? choosePage(set, path) : undefined)
+  if (isPage) {
+    const own = findAsset(set, file) ?? (declared.length === 0 ? findPageByShortPath(set, path) : undefined)
+    const page = own ?? (declared.length === 0 ? findAsset(set, '/index.html') : undefined)
+    return page && { ...page, isOnlyForNavigation: own === undefined || methods.length > declared.length }
+  }
   const referring = findRefererAssetSet(head, assets)
   if (referring?.files.has(path) === true)
     return { set: referring, location: pinnedAssetUrlPrefix + referring.id + path }
   const current = findAsset(set, file)
-  if (current !== undefined || methods.length > 0 || htmlPath.test(file) || acceptsHtml(head)) return current
-  // Bundlers load some files by absolute URLs that they compute at run time, so an old page may request a file of an earlier release. Such
-  // file names contain a hash, so it is safe to look for them there.
-  const earlier = assets.recent().find(each => each.files.has(path))
-  return findAsset(earlier, path)
+  if (current !== undefined || methods.length > 0 || isCall(head)) return current
+  // Bundlers load some files by absolute URLs that they compute at run time, so an old page may request a file of an earlier release. Any
+  // other file ends with its release, because a patch may have removed it on purpose.
+  const earlier = hasHashInName(path) ? assets.recent().find(each => each.files.has(path)) : undefined
+  return findPageByShortPath(set, path) ?? findAsset(earlier, path)
 }
 
-/** Chooses the HTML page for a browser navigation whose path matches no file. */
-function choosePage(set: AssetSet | undefined, path: string): AssetChoice | undefined {
+/** Finds the HTML page for a path such as `/about`, which is `about/index.html` or `about.html`. */
+function findPageByShortPath(set: AssetSet | undefined, path: string): AssetChoice | undefined {
   // Redirect to the path with a trailing slash, which the relative links in the folder's `index.html` need.
   if (set?.files.has(`${path}/index.html`) === true) return { set, location: `${path}/` }
-  return findAsset(set, `${path}.html`) ?? findAsset(set, '/index.html')
+  return findAsset(set, `${path}.html`)
 }
 
 function findAsset(set: AssetSet | undefined, path: string): AssetChoice | undefined {
@@ -125,7 +135,11 @@ function findRefererAssetSet({ headers: { referer = '' } }: RequestHead, assets:
 
 /** Whether a browser opens the URL as a page. `Sec-Fetch-Mode` would be exact, but browsers omit it without TLS. */
 function isNavigation(head: RequestHead): boolean {
-  return acceptsHtml(head) && head.headers['instar-version'] === undefined && !/[?&]args=/.test(head.url)
+  return acceptsHtml(head) && !isCall(head)
+}
+
+function isCall({ headers, url }: RequestHead): boolean {
+  return headers['instar-version'] !== undefined || /[?&]args=/.test(url)
 }
 
 function acceptsHtml({ headers }: RequestHead): boolean {

@@ -82,9 +82,9 @@ export class AdmittedHttpExchange extends AdmittedRequest {
   }
 
   /** Sets only the response headers, for a response whose status and body are written by a library. */
-  setHeaders(headers: readonly string[]): void {
+  setHeaders(headers: readonly string[], isRevalidated: boolean): void {
     this.canRepeat = false
-    setResponseHeaders(this.response, this.init.settings, headers)
+    setResponseHeaders(this.response, this.init.settings, headers, isRevalidated)
   }
 
   reply(answer: BufferedResponse): void {

@@ -17,9 +17,20 @@ export function writeResponseHead(
   response.writeHead(status, addCorsAndVaryHeaders(response, settings, headers))
 }
 
-/** Like {@link writeResponseHead}, but only sets the headers. Use it for a response whose status and body are written by a library. */
-export function setResponseHeaders(response: ServerResponse, settings: HttpSettings, headers: readonly string[]): void {
-  const all = addCorsAndVaryHeaders(response, settings, headers)
+/**
+ * Like {@link writeResponseHead}, but only sets the headers. Use it for a response whose status and body are written by a library.
+ *
+ * @param isRevalidated whether caches must revalidate the response. A page of an allowed origin then gets its CORS headers with the 304,
+ *   so a response without them needs no `Vary: Origin`. That header would hide a service worker's copy from module scripts.
+ */
+export function setResponseHeaders(
+  response: ServerResponse,
+  settings: HttpSettings,
+  headers: readonly string[],
+  isRevalidated: boolean
+): void {
+  const ignoresOrigin = isRevalidated && findAllowedOrigin(response.req.headers, settings) === undefined
+  const all = addCorsAndVaryHeaders(response, ignoresOrigin ? { ...settings, origins: undefined } : settings, headers)
   response.removeHeader('vary')
   for (let at = 0; at < all.length; at += 2) response.appendHeader(all[at] ?? '', all[at + 1] ?? '')
 }

@@ -99,7 +99,7 @@ function sendFile(
 ): Promise<void> {
   const { request, response } = exchange
   if (exchange.aborted) return Promise.resolve()
-  exchange.setHeaders(Object.entries(headers).flat())
+  exchange.setHeaders(Object.entries(headers).flat(), headers['cache-control']?.endsWith('no-cache') === true)
   return new Promise((resolve, reject) => {
     response.once('close', resolve)
     send(request, `/${name}`, { root, lastModified: false })

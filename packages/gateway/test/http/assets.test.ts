@@ -47,7 +47,7 @@ async function start(settings: Partial<HttpSettings> = {}) {
   const pages = { '/index.html': 'page', '/about.html': 'about', '/docs/index.html': 'docs' }
   const sets = [
     store('bb', { ...pages, '/a.js': 'new', '/go/ü.css': 'style', '/long.js': long, '/empty': '' }),
-    store('aa', { '/gone.html': 'gone', '/a.js': 'old', '/a-1234.js': 'hashed' })
+    store('aa', { '/gone.html': 'gone', '/a.js': 'old', '/a-B1x2C3y4.js': 'hashed', '/prices.csv': 'removed' })
   ]
   const listener = await startListener({
     settings,
@@ -82,12 +82,15 @@ test('a request gets a file, a page or the service, by its path and by whether i
     ['/login', 'service', 'service'],
     ['/go/home', 'service', 'service'],
     ['/go/%C3%BC.css', 'style', 'style'],
-    ['/about', 'about', 'service'],
-    ['/docs?a=1', '/docs/?a=1', 'service'],
+    ['/about', 'about', 'about'],
+    ['/about?args=[]', 'service', 'service'],
+    ['/docs?a=1', '/docs/?a=1', '/docs/?a=1'],
     ['/docs/', 'docs', 'docs'],
     ['/.instar/other', 'service', 'service'],
-    ['/a-1234.js', 'page', 'hashed'],
+    ['/a-B1x2C3y4.js', 'page', 'hashed'],
     ['/gone.html', 'page', 'service'],
+    ['/prices.csv', 'page', 'service'],
+    ['/_instar/aa/prices.csv', 'removed', 'removed'],
     ['/_instar/aa/a.js', 'old', 'old'],
     ['/_instar/aa/gone.html', '/gone.html', 'gone'],
     ['/_instar/aa/long.js', 404, 404],
@@ -97,6 +100,16 @@ test('a request gets a file, a page or the service, by its path and by whether i
   expect(await outcome('/', navigation, 'POST')).toBe('service')
   expect(await outcome('/a.js', { referer: 'http://localhost/_instar/aa/worker.js' })).toBe('/_instar/aa/a.js')
   expect((await get('/items')).headers).toMatchObject({ vary: 'Instar-Version, Accept', 'set-cookie': ['a=1', 'b=2'] })
+})
+
+test("a file varies by no header that differs between a service worker's request and the page's", async () => {
+  const origin = 'https://app.example'
+  const { get } = await start({ origins: [origin] })
+  const vary = async (...request: Parameters<typeof get>) => (await get(...request)).headers.vary
+  for (const path of ['/', '/index.html', '/about', '/a.js'])
+    for (const sent of [{}, navigation]) expect(await vary(path, sent), path).toBe('Accept-Encoding, Instar-Version')
+  for (const path of ['/items', '/cards/7']) expect(await vary(path, navigation)).toMatch(/Accept$/)
+  expect([await vary('/a.js', { origin }), await vary('/_instar/bb/a.js')].join()).toMatch(/Origin.*Origin/)
 })
 
 test('no other file of the bundle is reachable', async () => {
@@ -158,7 +171,7 @@ test('a token must allow the queries of the class', async () => {
     { name: 'c', class: 'Other' }
   ])
     sent.push({ 'instar-token': (await tokens.create(terms)).secret })
-  for (const path of ['/', '/_instar/aa/a.js', '/a-1234.js'])
+  for (const path of ['/', '/_instar/aa/a.js', '/a-B1x2C3y4.js'])
     expect(await Promise.all(sent.map(async each => (await get(path, each)).status))).toEqual([401, 200, 403, 403])
 })
 
