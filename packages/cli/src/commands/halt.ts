@@ -22,7 +22,7 @@ interface Options extends HaltOrderOptions {
 export function addHaltCommand(program: CliCommand): void {
   addHaltOrResumeCommand(program, 'halt', haltLocally)
     .description(
-      'Stops a bad version in the whole network, together with its pending promotions to other channels. Peers no longer load the version or upgrade to it. A peer rolls back if it still runs the version on trial. A peer that has already committed the version keeps running it: see instar revert. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has too few halt keys, the command writes a proposal for the other signers, and exits with 5.\n\nWith --local, only this peer holds the version: the peer does not install it, even after a deadline, a signed resume or a restore. If the version is on trial here, the peer rolls back; the command asks first if that loses writes. If the version cannot be rolled back, it stays on trial and is not committed. Without a version, --local holds all upgrades, and the peer runs no code of any newer version. Use that if keys are stolen.'
+      'Stops a bad version in the whole network, together with its pending promotions to other channels. Peers no longer load the version or upgrade to it. A peer rolls back if it still runs the version on trial. A peer that has already committed the version keeps running it: see instar revert. The halt takes effect within seconds, even if the trust documents have expired. If your keystore has too few halt keys, the command writes a proposal for the other signers, and exits with 5.\n\nWith --local, only this peer holds the version: the peer does not install it, even after a deadline, a signed resume or a restore. If the version is on trial here, the peer rolls back; the command asks first if that loses writes. If the version cannot be rolled back, it stays on trial and is not committed. The peer also stops serving the assets of the version, even if a later release has replaced it. Without a version, --local holds all upgrades, and the peer runs no code of any newer version. Use that if keys are stolen.'
     )
     .option(
       '--unload',
@@ -81,7 +81,7 @@ function addHaltOrResumeCommand(
 
 async function haltLocally(target: HoldTarget, options: Options, io: Io): Promise<void> {
   const { dryRun = false } = options
-  if (target !== 'all' && hasReachedVersion(await fetchStatusForTarget(target, options, io), target)) {
+  if (target !== 'all' && runsVersion(await fetchStatusForTarget(target, options, io), target)) {
     await confirmRollbackLoss(target, options, io)
     if (!dryRun) await rollBackOrHold(target, options, io)
     io.result(
@@ -134,12 +134,12 @@ async function rollBackOrHold(version: number, options: Options, io: Io): Promis
 }
 
 /**
- * Whether the peer runs `version` or a later version. If `version` is an update of Instar, the update itself must be on trial or committed,
+ * Whether the peer runs `version`. If `version` is an update of Instar, the update itself must be on trial or committed,
  * because a peer can move on to later versions without installing an update.
  */
-function hasReachedVersion({ versions, running }: PeerStatus, version: number): boolean {
+function runsVersion({ versions, running }: PeerStatus, version: number): boolean {
   const update = versions.find(each => each.version === version && each.instar !== undefined)
-  return update ? update.phase === 'trial' || update.phase === 'committed' : version <= running.version
+  return update ? update.phase === 'trial' || update.phase === 'committed' : version === running.version
 }
 
 async function resumeLocally(target: HoldTarget, options: Options, io: Io): Promise<void> {

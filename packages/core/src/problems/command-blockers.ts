@@ -23,7 +23,12 @@ import {
 } from '../state/stop.js'
 import { effectivePolicy } from '../state/policy.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
-import { findClassUpgrade, findInstarUpdate, findSupersedingVersion } from '../version-log/version-log.js'
+import {
+  classAtVersion,
+  findClassUpgrade,
+  findInstarUpdate,
+  findSupersedingVersion
+} from '../version-log/version-log.js'
 import {
   findSupersedingVersionInOwnChannel,
   followedChannel,
@@ -192,7 +197,22 @@ function isOnHeldTrial(state: State): boolean {
 }
 
 function findHoldBlocker(state: State, version: number): string | undefined {
-  if (!isInstalled(state, version)) return undefined
+  return isInstalled(state, version) && !isReplacedReleaseWithAssets(state, version)
+    ? explainInstalled(state, version)
+    : undefined
+}
+
+/** Whether open pages may still load the assets of an earlier release. A hold on that release ends this. */
+function isReplacedReleaseWithAssets(state: State, version: number): boolean {
+  const { log, lineage, running, versions } = state
+  if (lineage === undefined || version < lineage.since || version >= running) return false
+  if (versions.get(running)?.phase === 'trial' && version > rollbackTargetOf(state, running)) return false
+  const { codeVersion, upgrade } = classAtVersion(log, lineage, version)
+  const isReplaced = codeVersion === version && version < classAtVersion(log, lineage, running).codeVersion
+  return isReplaced && upgrade.uses?.includes('assets') === true
+}
+
+function explainInstalled(state: State, version: number): string {
   if (isUpdate(state, version)) return 'this peer has committed that release of Instar; release another update'
   const { running, versions } = state
   if (versions.get(running)?.phase === 'trial' && version > rollbackTargetOf(state, running))
@@ -202,7 +222,7 @@ function findHoldBlocker(state: State, version: number): string | undefined {
 
 function findRollbackBlocker(state: State, version: number): string | undefined {
   const phase = findProgress(state, version)?.phase
-  if (isInstalled(state, version)) return findHoldBlocker(state, version)
+  if (isInstalled(state, version)) return explainInstalled(state, version)
   if (phase === 'rollingBack') return undefined
   if (phase !== 'trial') return `it is not on trial; \`instar halt --local ${version}\` holds it`
   if (isUpdate(state, version)) return undefined

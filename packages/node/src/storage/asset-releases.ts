@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import {
   assetIndexPath,
   classAtVersion,
+  findOperatorRestriction,
   isVersionOfOtherChannel,
   maybeParseJson,
   messageOf,
@@ -109,7 +110,7 @@ export class WebAssetTracker {
     const load = (release: AssetRelease | undefined): AssetSet | undefined => {
       // Do not serve the assets of a halted release, unless the peer is running it. A peer keeps running a release if the halt came after the commit.
       const isRunning = isSameRelease(release, byVersion.get(running))
-      return release && (isRunning || !this.#init.state().halted.has(release.version)) ? this.#load(release) : undefined
+      return release && (isRunning || !isHalted(this.#init.state(), release.version)) ? this.#load(release) : undefined
     }
     return {
       forVersion: (version = running) => load(byVersion.get(version)),
@@ -176,6 +177,14 @@ export class WebAssetTracker {
     const done = (): void => void this.#verifying.delete(bundle)
     this.#init.bundles.modulePath({ bundle, entry: assetIndexPath }).then(done, done)
   }
+}
+
+/** Whether the network or this peer's operator has halted a version. `instar halt --local` without a version halts all newer ones. */
+function isHalted(state: Readonly<PeerState>, version: number): boolean {
+  const local = findOperatorRestriction(state, version)
+  return (
+    state.halted.has(version) || local?.scope === 'version' || (version > state.running && local?.keepsCodeOut === true)
+  )
 }
 
 function isSameRelease(a: AssetRelease | undefined, b: AssetRelease | undefined): boolean {

@@ -31,7 +31,15 @@ function createPeer() {
       JSON.stringify({ files: [{ path: 'assets.json', sha256: sha256Hex(index) }] })
     )
   }
-  const state = { log, lineage, running: 1, halted: new Map(), policy: {}, config: { policy: {} } } as PeerState
+  const state = {
+    log,
+    lineage,
+    running: 1,
+    halted: new Map(),
+    holds: new Map(),
+    policy: {},
+    config: { policy: {} }
+  } as PeerState
   let routes: RoutingTable
   const create = (): WebAssetTracker =>
     new WebAssetTracker({
@@ -130,6 +138,19 @@ test('a halted release is served only while it runs, and a rejected one is not s
   expect(peer.pinned()).toEqual([2, 3])
   peer.state.log = log.slice(0, 2)
   expect(peer.pinned()).toEqual([2])
+})
+
+test('a local halt ends the assets of its release, and a halt without a version those of all newer releases', () => {
+  const peer = createPeer()
+  for (const version of [2, 4, 3]) peer.run(version)
+  peer.state.policy = { hold: true }
+  expect(peer.pinned()).toEqual([2, 3, 4])
+  peer.state.policy = { hold: 'unload' }
+  expect(peer.pinned()).toEqual([2, 3])
+  peer.state.policy = {}
+  for (const version of [2, 3, 4]) peer.state.holds.set(version, { chainId: undefined, isUpdate: false })
+  expect(peer.pinned()).toEqual([3])
+  expect(peer.releases.servedAssets()?.recent()).toMatchObject([{ id: toId(3) }])
 })
 
 test('a changed index is not used, and the store verifies its bundle', () => {
