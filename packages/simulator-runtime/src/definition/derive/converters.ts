@@ -14,7 +14,7 @@ import {
 } from './link.js'
 import { createLookupStub, pendingLookup } from './lookups.js'
 import { inspectValidator } from './shapes/inspect.js'
-import { listUnionOptions, type ShapeOfKind } from './shapes/shape.js'
+import { expandUnion, listUnionOptions, type ShapeOfKind } from './shapes/shape.js'
 import { createUnionOptionFinder, isObjectWithFields, type PlainObject } from './values.js'
 
 /** `up` converts from the old version to the new one, and `down` converts back. */
@@ -33,15 +33,18 @@ const sides = { up: ['old', 'new'], down: ['new', 'old'] } as const
 export class ConverterCompiler {
   readonly #linker: ShapeLinker
   readonly #keepsUndeclared: boolean
+  readonly #skipsTransforms: boolean
   readonly #compiled = { up: new Map<ShapeLink, ValueConverter>(), down: new Map<ShapeLink, ValueConverter>() }
 
   /**
    * @param use determines what happens to fields that a type does not declare. `stored` keeps such fields, so that no stored data is lost.
-   *   `calls` drops them, as a validator would, because they can contain secrets.
+   *   `calls` drops them, as a validator would, because they can contain secrets. `arguments` is for arguments without any `change(…)`.
+   *   It leaves the input of a transform as it is, because that input can have any form.
    */
-  constructor(linker: ShapeLinker, use: 'calls' | 'stored') {
+  constructor(linker: ShapeLinker, use: 'calls' | 'arguments' | 'stored') {
     this.#linker = linker
     this.#keepsUndeclared = use === 'stored'
+    this.#skipsTransforms = use === 'arguments'
   }
 
   /** The `convert` helper that is passed to the author's `up` and `down` functions. */
@@ -60,7 +63,7 @@ export class ConverterCompiler {
   }
 
   #converter(link: ShapeLink | undefined, direction: ConversionDirection): ValueConverter {
-    if (link === undefined) return identityConverter
+    if (link === undefined || (this.#skipsTransforms && isTransforming(link))) return identityConverter
     const compiled = this.#compiled[direction]
     const known = compiled.get(link)
     if (known !== undefined) return known
@@ -184,6 +187,10 @@ export class ConverterCompiler {
 /** Whether values need conversion at this level of the type. Differences in nested types are ignored. */
 function changesValues({ old, new: next, change, notes }: ShapeLink): boolean {
   return change !== undefined || notes.some(each => each.step !== undefined) || old.isStrict !== next.isStrict
+}
+
+function isTransforming(link: ShapeLink): boolean {
+  return [...expandUnion(link.old), ...expandUnion(link.new)].some(each => each.transforms)
 }
 
 function linkOf({ parts }: ShapeLink, role: NestedShapeLink['role']): ShapeLink | undefined {

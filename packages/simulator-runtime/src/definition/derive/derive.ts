@@ -26,7 +26,7 @@ import { diffContractShapes, type ContractDiffLine, type DeclaredChanges } from 
 import { compareTopLevelTypes, UnexplainedDifferencesError, type ContractTypeComparison } from './differences.js'
 import { listLinksRecursively, ShapeLinker, type OldAndNew, type ShapeLink } from './link.js'
 import { convertWithLookups } from './lookups.js'
-import { createArgumentComparison, describeDeclaredLosses } from './losses.js'
+import { createArgumentComparison, createDroppedPartFinder, describeDeclaredLosses } from './losses.js'
 import {
   collectArgumentValidators,
   createLookupGuard,
@@ -199,9 +199,14 @@ function deriveSimulations(
   options: DerivedMethodOptions & DeclaredChanges
 ): DerivedSimulations {
   const converters = new ConverterCompiler(linker, 'calls')
+  const plainConverters = new ConverterCompiler(linker, 'arguments')
+  const compileArguments = (link: ShapeLink) =>
+    listLinksRecursively(link).some(each => each.change !== undefined)
+      ? converters.compile(link)
+      : { ...plainConverters.compile(link), ...createDroppedPartFinder(link) }
   const methods = linked.methods.map(each => ({
     ...each,
-    args: { ...converters.compile(each.args), ...createArgumentComparison(each.args) },
+    args: { ...compileArguments(each.args), ...createArgumentComparison(each.args) },
     result: converters.compile(each.result)
   }))
   const inputs = { old: collectArgumentValidators(contracts.old), new: collectArgumentValidators(contracts.new) }

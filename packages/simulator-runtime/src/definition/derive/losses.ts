@@ -5,9 +5,10 @@
 //   that the change converts.
 
 import type { Change } from '../change.js'
+import { findKeptParts, findPathOfDroppedPart } from './kept-parts.js'
 import { listLinksRecursively, type OldAndNew, type ShapeLink } from './link.js'
-import { listUnionOptions, type ValidatorShape } from './shapes/shape.js'
-import { findPathOfLostValue, isObjectWithFields, type PlainObject } from './values.js'
+import { listShapesRecursively, listUnionOptions, type ValidatorShape } from './shapes/shape.js'
+import { andThen, findPathOfLostValue, isObjectWithFields, type MaybePromise, type PlainObject } from './values.js'
 
 /** Functions that return the path of the first part of an old call's arguments that the restored arguments lack. */
 export interface ArgumentComparison {
@@ -15,6 +16,22 @@ export interface ArgumentComparison {
   readonly findLoss: (original: readonly unknown[], restored: readonly unknown[]) => string | undefined
   /** Ignores declared losses. Absent if the bundle contains the authoring functions of Instar 0.5.0. */
   readonly findUndeclaredLoss?: ArgumentComparison['findLoss']
+  /**
+   * Finds a part of the arguments that the new validator keeps, and that the old validator drops inside a transform or a pipe, where a round trip cannot see the
+   * loss. Absent if the arguments have neither.
+   */
+  readonly findDroppedPart?: (args: readonly unknown[]) => MaybePromise<string | undefined>
+}
+
+/** Creates `findDroppedPart` for arguments whose fields have the same names in both versions. */
+export function createDroppedPartFinder(link: ShapeLink): Pick<ArgumentComparison, 'findDroppedPart'> {
+  if (!listShapesRecursively(link.old, link.new).some(each => each.transforms)) return {}
+  return {
+    findDroppedPart: args =>
+      andThen(findKeptParts(link.new, args), kept =>
+        andThen(findKeptParts(link.old, args), other => findPathOfDroppedPart(kept, other))
+      )
+  }
 }
 
 /** Creates the comparison for the arguments of one method. */

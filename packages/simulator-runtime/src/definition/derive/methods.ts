@@ -227,12 +227,17 @@ function createArgumentConverter(role: Role, pair: MethodPair, inputs: OldAndNew
     if (findDifference(args, returned) === undefined) return
     // The difference may be harmless: converting the arguments and back can drop a value that equals its default. So let the validator fill
     // in the defaults, and compare again.
-    return andThen(own.validate(returned), valid => {
-      const lost = findDifference(args, valid.issues ? returned : (valid.value as Arguments))
-      if (lost !== undefined)
-        throw new Disallowed(`${formatRejectionPrefix(role)} cannot keep the value of arguments${lost}`)
-    })
+    return andThen(own.validate(returned), valid =>
+      assertNoLoss(findDifference(args, valid.issues ? returned : (valid.value as Arguments)))
+    )
   }
+
+  function assertNoLoss(path: string | undefined): void {
+    if (path !== undefined)
+      throw new Disallowed(`${formatRejectionPrefix(role)} cannot keep the value of arguments${path}`)
+  }
+
+  const findDroppedPart = role === 'future' ? pair.args.findDroppedPart : undefined
 
   return (args: Arguments, runQuery: QueryRunner): MaybePromise<Arguments> => {
     const convert = (direction: ConversionDirection, given: Arguments): MaybePromise<Arguments> =>
@@ -246,7 +251,9 @@ function createArgumentConverter(role: Role, pair: MethodPair, inputs: OldAndNew
           )
         const converted = valid.value as Arguments
         const checked = andThen(convert(outward, converted), returned => assertRoundTrip(args, returned))
-        return andThen(checked, () => converted)
+        if (findDroppedPart === undefined) return andThen(checked, () => converted)
+        const dropped = andThen(checked, () => findDroppedPart(converted))
+        return andThen(andThen(dropped, assertNoLoss), () => converted)
       }
     )
   }

@@ -113,7 +113,7 @@ function settle<T>(values: Array<MaybePromise<T>>): MaybePromise<T[]> {
 }
 
 /** Returns the key and the shape of each part of an object or a list. */
-function listParts(shape: ValidatorShape, value: unknown): Array<[string, ValidatorShape]> {
+export function listParts(shape: ValidatorShape, value: unknown): Array<[string, ValidatorShape]> {
   if (shape.kind !== 'object' && shape.kind !== 'list') return []
   const [declared, { rest }] = [shape.kind === 'object' ? shape.fields : shape.items, shape]
   const others = Object.keys(value as object).filter(key => !Object.hasOwn(declared, key))
@@ -123,7 +123,8 @@ function listParts(shape: ValidatorShape, value: unknown): Array<[string, Valida
   ]
 }
 
-function hasKind(shape: ValidatorShape, value: unknown): boolean {
+/** Whether a value has the kind of a shape, such as a string or a list. Ignores the constraints and the parts. */
+export function hasKind(shape: ValidatorShape, value: unknown): boolean {
   switch (shape.kind) {
     case 'literal':
       return (typeof value !== 'object' || value === null) && formatLiteral(value) === shape.name
