@@ -269,6 +269,8 @@ export interface FacadeDescription {
 }
 
 interface DescribedMethod extends ServedMethod, Pick<Method, 'http'> {
+  /** Set if an installed extension may fit some calls of this method better. The peer then asks the host about calls without a version. */
+  readonly isExtended?: true
   /** Present for a gRPC method. `isPassed` is true if this version's simulation object forwards the call unchanged. */
   readonly grpc?: { readonly isStream: boolean; readonly isPassed: boolean }
 }

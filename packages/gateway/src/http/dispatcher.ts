@@ -19,7 +19,14 @@ import {
   type DispatcherInit
 } from './delivery.js'
 import type { AdmittedHttpExchange } from './exchange.js'
-import { awaitHttpResponse, callHost, extractMethodArguments } from './host-calls.js'
+import {
+  awaitHttpResponse,
+  callHost,
+  chooseFittingTarget,
+  extractMethodArguments,
+  mayFitExtension,
+  rethrowAsNotExecuted
+} from './host-calls.js'
 import { IdempotencyHandler, type IdempotentSendOptions } from './idempotency.js'
 import { classifyHttpStatus } from './member-requests.js'
 import { buildServiceOpenApi, openApiPath } from './openapi.js'
@@ -174,19 +181,23 @@ export class HttpDispatcher {
 
   async #callHost(
     exchange: AdmittedHttpExchange,
-    target: RequestTarget,
+    routed: RequestTarget,
     keyed: IdempotentSendOptions | undefined
   ): Promise<BufferedResponse> {
     const { rpc, limits, isProgram } = this.#init
-    const { method, version } = target
+    const { method } = routed
     const message = this.#init.whyNoEndpoint?.()
     if (message !== undefined)
       throw new CallError('UnknownMethod', { message: `The request has no target, because ${message}.` })
     if (method === undefined)
-      throw isProgram() ? createProgramNotRunningError() : createNoRouteError(exchange.head, target)
+      throw isProgram() ? createProgramNotRunningError() : createNoRouteError(exchange.head, routed)
     if (exchange.isWebSocket)
       throw new CallError('Disallowed', { message: 'Only the running version of a program can open a WebSocket.' })
     const args = extractMethodArguments(exchange.head, method, await exchange.readAll(limits.jsonBytesMax))
+    const target = mayFitExtension(exchange, routed)
+      ? await chooseFittingTarget(this.#init, exchange, routed, args)
+      : routed
+    const { version } = target
     const plain = createCallHeader(target, method.name, limits.callMs)
     const header =
       keyed?.session === undefined
@@ -215,9 +226,7 @@ export class HttpDispatcher {
       openSessionMethodName,
       limits.callMs
     )
-    const { value } = await callHost(rpc.router, exchange, header, []).catch((thrown: unknown) => {
-      throw thrown instanceof CallError ? new CallError(thrown.code, { ...thrown.detail, executed: 'no' }) : thrown
-    })
+    const { value } = await callHost(rpc.router, exchange, header, []).catch(rethrowAsNotExecuted)
     return parseSessionName(value)
   }
 

@@ -2,16 +2,18 @@ import { validateHeaderName, validateHeaderValue } from 'node:http'
 import { CallError, messageOf } from '@instar/core'
 import { fromResultEnvelope, toRequestEnvelope } from '@instar/host'
 import type { CallHeader } from '@instar/rpc'
-import { callWithCodec, httpRequestToRouteArgument } from '@instar/simulator-runtime/codec'
+import { callWithCodec, contractMethodName, httpRequestToRouteArgument } from '@instar/simulator-runtime/codec'
 import { parseTaggedJson, toTaggedJson } from '@instar/simulator-runtime/web'
 import { addFetchClientHeaders } from './fetch-protocol.js'
 import { toJsonText } from './reply.js'
 import type { Router } from '../rpc/router.js'
 import type { RoutedMethod } from '../access/contract-routes.js'
 import type { AdmittedRequest } from './admitted-request.js'
+import type { DispatcherInit } from './delivery.js'
 import { bodyHeaders, omitHeaders } from './headers.js'
 import { HttpRejection, toProblemResponse, type BufferedResponse } from './problem.js'
 import type { RequestHead } from './request-head.js'
+import { createCallHeader, moveTargetToRevision, type RequestTarget } from './route-request.js'
 
 const neverAborted = new AbortController().signal
 /**
@@ -49,6 +51,32 @@ export async function callHost(
     router(exchange.caller, header, envelope, call)
   )
   return isForeign ? result.catch(rethrowCrossOriginError) : result
+}
+
+/** Whether a request names no version, and an installed extension has changed the arguments of its method. */
+export function mayFitExtension({ head, member }: AdmittedRequest, { method }: RequestTarget): boolean {
+  return (
+    method?.isExtended === true && head.version === undefined && head.contract === undefined && member === undefined
+  )
+}
+
+/** Asks the host for the oldest version that knows the fields of a request, and accepts it. @throws CallError, HttpRejection */
+export async function chooseFittingTarget(
+  { rpc, limits, served }: DispatcherInit,
+  exchange: AdmittedRequest,
+  target: RequestTarget,
+  args: readonly unknown[]
+): Promise<RequestTarget> {
+  const header = createCallHeader(target, contractMethodName, limits.callMs)
+  const { value } = await callHost(rpc.router, exchange, header, [target.method?.name, args]).catch(
+    rethrowAsNotExecuted
+  )
+  return moveTargetToRevision(target, served(), value)
+}
+
+/** Rethrows the error of a built-in call that comes before the request's own call. The request has then certainly not run. */
+export function rethrowAsNotExecuted(thrown: unknown): never {
+  throw thrown instanceof CallError ? new CallError(thrown.code, { ...thrown.detail, executed: 'no' }) : thrown
 }
 
 /**

@@ -31,7 +31,8 @@ const retryAfterMs = 250
  * 2. the operator's default version, if it has the route
  * 3. the oldest served version that has the route
  *
- * If no version declares the route, the request goes to the running version.
+ * If no version declares the route, the request goes to the running version. After rule 2 or 3, the arguments can still move the request
+ * to an extension: see `chooseFittingTarget`.
  *
  * @throws CallError if the requested or default version is not served, and the errors of {@link createNoRouteError}
  */
@@ -59,6 +60,20 @@ export function resolveTargetAtRunningVersion(served: ServedVersionsSnapshot): R
     contract: ContractRoutes.none,
     method: undefined
   }
+}
+
+/** Returns the target of a request at the version that serves `revision`. Returns `target` itself if the peer no longer serves that revision. */
+export function moveTargetToRevision(
+  target: RequestTarget,
+  served: ServedVersionsSnapshot,
+  revision: unknown
+): RequestTarget {
+  if (revision === target.revision) return target
+  const at = listOneVersionPerContract(served)
+    .map(version => resolveServedVersion(served, version))
+    .find(each => each.revision === revision)
+  const method = at?.contract.methods.find(each => each.name === target.method?.name)
+  return at === undefined || method === undefined ? target : toTarget(at, method)
 }
 
 /** Returns the given version, or else the oldest served one. @throws CallError if it is not served */

@@ -9,7 +9,12 @@ import { deliverWithRetries, resolveRequestTarget, type DispatcherInit } from '.
 import { SubscriptionStream } from './subscription-stream.js'
 import type { AdmittedHttpExchange } from './exchange.js'
 import { parseWatchedQueries } from './fetch-protocol.js'
-import { extractMethodArguments, headersDroppedFromQueries } from './host-calls.js'
+import {
+  chooseFittingTarget,
+  extractMethodArguments,
+  headersDroppedFromQueries,
+  mayFitExtension
+} from './host-calls.js'
 import { CallerQuota } from '../access/quota.js'
 import { abortResponse } from './reply.js'
 import { chooseServedVersion, createCallHeader, type ServedVersion } from './route-request.js'
@@ -72,7 +77,13 @@ export class SubscriptionStreamManager {
     if (method?.kind !== 'query') return false
     const args = extractMethodArguments(head, method, await exchange.readAll(init.limits.jsonBytesMax))
     const id = head.headers['last-event-id']?.toString()
-    this.#start(exchange, target, [{ method: method.name, args, lastEventId: id === '' ? undefined : id }])
+    const at = mayFitExtension(exchange, target)
+      ? await deliverWithRetries(init, exchange, {
+          attempt: () => chooseFittingTarget(init, exchange, target, args),
+          isRepeatable: () => true
+        })
+      : target
+    this.#start(exchange, at, [{ method: method.name, args, lastEventId: id === '' ? undefined : id }])
     return true
   }
 

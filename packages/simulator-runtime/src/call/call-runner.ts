@@ -2,7 +2,7 @@ import { CallError, isTimerCaller } from '@instar/core'
 import { contractMethodName, decodeValue, encodeValue, openSessionMethodName } from '../codec/index.js'
 import type { EncodedCallResult, HostCallRequest, HostLog, HostRuntimeStats } from '../host-types.js'
 import { CommandRunner } from './command-runner.js'
-import { describeServedContract, resolveCallTarget } from './dispatch.js'
+import { asksForFittingVersion, chooseFittingRevision, describeServedContract, resolveCallTarget } from './dispatch.js'
 import { formatFacadeName, type Facade, type FacadeMethod } from '../code/facade.js'
 import { countsAsHealthFailure, createUpgradingError } from '../code/call-errors.js'
 import { FlowRunner } from './flow.js'
@@ -32,8 +32,14 @@ export class CallRunner {
   }
 
   async run(serving: HostComponents, request: HostCallRequest): Promise<Uint8Array> {
-    if (request.method === contractMethodName)
-      return encodeValue(describeServedContract(serving.simulations.chain, request))
+    if (request.method === contractMethodName) {
+      const { chain } = serving.simulations
+      return encodeValue(
+        asksForFittingVersion(request)
+          ? await chooseFittingRevision(chain, request)
+          : describeServedContract(chain, request)
+      )
+    }
     if (request.method === openSessionMethodName) return createSession(serving, request)
     const { facade, method } = resolveCallTarget(serving.simulations.chain, request)
     if (request.http?.isForeign === true && method.kind !== 'query') assertUsesNoHeaders(serving)

@@ -3,6 +3,7 @@ import type { StandardJSONSchemaV1, StandardSchemaV1 } from '@standard-schema/sp
 import type { FacadeChain } from '../code/chain.js'
 import type { Facade, FacadeCode, FacadeMethod } from '../code/facade.js'
 import { authorErrorToCallError } from '../code/call-errors.js'
+import { findFittingRevision, hasExtendedArguments } from '../code/fitting-version.js'
 import { validateWithSchema } from '../code/validate.js'
 import { decodeValue, InvalidInput } from '../codec/codec.js'
 import type { JsonSchemaDocument, MethodSchemas, ServedContract } from '../codec/served-contract.js'
@@ -42,6 +43,17 @@ export function describeServedContract(chain: FacadeChain, request: HostCallRequ
     methods,
     ...omitUndefined({ schemas: request.http && collectMethodSchemas(facade) })
   }
+}
+
+/** Whether a request for the contract asks which version fits a call. It then has the call's method and arguments as its own arguments. */
+export function asksForFittingVersion({ http, args }: HostCallRequest): boolean {
+  return http !== undefined && (decodeValue(args) as readonly unknown[]).length > 0
+}
+
+/** Returns the revision that should serve an HTTP request without a version. @throws CallError */
+export function chooseFittingRevision(chain: FacadeChain, request: HostCallRequest): Promise<number> {
+  const [method, args] = decodeValue(request.args) as readonly [string, unknown]
+  return findFittingRevision(bypassInterceptor(resolveFacade(chain, request)), method, args)
 }
 
 function resolveFacade(chain: FacadeChain, request: HostCallRequest): Facade {
@@ -161,6 +173,7 @@ export function describeFacade(code: FacadeCode): FacadeDescription {
       ...omitUndefined({
         disallowed,
         http,
+        isExtended: hasExtendedArguments(code, name) || undefined,
         grpc: grpc && { isStream: isGrpcStream({ grpc }), isPassed: disallowed === undefined && isGrpcPassThrough(run) }
       })
     }))

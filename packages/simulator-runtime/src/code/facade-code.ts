@@ -213,8 +213,9 @@ function deriveSimulation(
     model,
     interceptorRevision: undefined
   }
-  const { [role]: code, derivation } = deriveExtension(old, next)
-  return { ...buildFacadeCode(serves, code, place), derivedMethods: derivation.methods }
+  const { [role]: simulation, derivation } = deriveExtension(old, next)
+  const code = { ...buildFacadeCode(serves, simulation, place), derivedMethods: derivation.methods }
+  return role === 'past' ? { ...code, extendedBy: delegate } : code
 }
 
 /** Pairs each contract in the code's `calls` option with the entry at the same position in the signed upgrade's list of calls. */

@@ -22,6 +22,8 @@ export interface FacadeCode {
   readonly calls: ReadonlyMap<Contract, CalledContract>
   /** Set if the contract only adds to the contract before it. The code may then also call the earlier contracts that were extended in this way. */
   readonly isExtension?: true | undefined
+  /** The code of the next version, if this is a past simulation object and that version only adds to its contract. */
+  readonly extendedBy?: FacadeCode | undefined
   readonly role: 'object' | 'past' | 'future'
   /**
    * The kind of simulation object, which determines which calls the code receives (R11). The running object always has the kind `direct`,

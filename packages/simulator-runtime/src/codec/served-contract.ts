@@ -3,6 +3,8 @@ import type { MethodKind } from '../contract/contract.js'
 /**
  * The name of the built-in method that returns the contract this peer serves for a version. Every object has this method at every version.
  * Contracts cannot use this name.
+ *
+ * The HTTP gateway can pass the method and the arguments of a call. It then gets the revision that fits the call instead.
  */
 export const contractMethodName = '$contract'
 

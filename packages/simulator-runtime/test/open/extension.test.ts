@@ -3,8 +3,15 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
+import { contractMethodName } from '../../src/codec/index.js'
 import { command, defineClass, defineContract, query, type ObjectContext, type ReadEntry } from '../../src/index.js'
-import { createTestNetwork, createTestObject, type TestObjectInit } from '../../src/testing/index.js'
+import {
+  createTestNetwork,
+  createTestObject,
+  TestBrowser,
+  type TestObject,
+  type TestObjectInit
+} from '../../src/testing/index.js'
 
 const [text, nothing] = [z.string(), z.void()]
 const note = z.object({ text })
@@ -92,6 +99,50 @@ it('gives old callers results without the added fields, also after a patch', asy
     await object.at(version, second).put('a', red)
     expect([await object.at(1, first).get('a'), await object.at(2, second).get('a')]).toEqual([plain, red])
   }
+})
+
+describe('an HTTP request without a version', () => {
+  const fourth = defineContract('Notes', {
+    ...third.methods,
+    put: command(z.tuple([text, labelled.extend({ rank: z.int().default(0) }), z.boolean().optional()]), nothing)
+  })
+  const versions = [one, two, three, defineClass(fourth, Labelled)] as const
+  const choose = (object: TestObject, ...args: unknown[]) =>
+    object.call(1, contractMethodName, ['put', ['a', ...args]], { browser: new TestBrowser() })
+
+  it('fits the oldest installed version that knows its fields and accepts it', async () => {
+    const object = await start({ versions })
+    await object.introduce(4)
+    expect(await choose(object, red)).toBe(1)
+    await object.upgrade(4)
+    for (const [revision, ...args] of [
+      [1, plain],
+      [1, { ...plain, unknown: 1 }],
+      [1, { ...plain, label: 5 }],
+      [1, { label: 'red' }],
+      [2, red],
+      [2, { ...red, unknown: 1 }],
+      [2, { ...red, rank: 'first' }],
+      [4, { ...plain, rank: 1 }],
+      [4, plain, true]
+    ] as const)
+      expect(await choose(object, ...args), JSON.stringify(args)).toBe(revision)
+  })
+
+  it('needs that choice only for a method whose arguments an installed extension has changed', async () => {
+    const object = await start({ versions })
+    const listExtended = () =>
+      object.host
+        .describe()
+        .flatMap(({ revision, methods }) =>
+          methods.flatMap(each => (each.isExtended ? `${revision} ${each.name}` : []))
+        )
+        .sort()
+    await object.introduce(2)
+    expect(listExtended()).toEqual([])
+    await object.upgrade(4)
+    expect(listExtended()).toEqual(['1 put', '1 spread', '2 put', '3 put'])
+  })
 })
 
 describe('a rollback', () => {
