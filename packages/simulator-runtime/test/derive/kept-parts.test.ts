@@ -3,8 +3,8 @@ import { type } from 'arktype'
 import * as v from 'valibot'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { deriveExtension } from '../../src/definition/derive/derive.js'
-import { command, type Contract } from '../../src/index.js'
+import { deriveExtension, deriveUpgrade } from '../../src/definition/derive/derive.js'
+import { change, command, type Contract } from '../../src/index.js'
 import { contract } from './builders.js'
 
 type Note = Record<string, unknown>
@@ -92,4 +92,18 @@ it.each<Case>([
 ])('an extension does not let the old fallback of %s replace a new value', async (_, wrap) => {
   await expect(send('future', wrap, '"b"')).rejects.toThrow('cannot keep')
   expect([await send('future', wrap, '"a"'), await send('future', wrap, '"c"')]).toEqual(['"a"', '"c"'])
+})
+
+it('a derived upgrade refuses an argument that arrives encoded, instead of skipping its converter', async () => {
+  const [Dollars, Cents] = [z.object({ price: z.number() }), z.object({ price: z.number() })]
+  const toCents = change(Dollars, Cents, {
+    up: ({ price }) => ({ price: price * 100 }),
+    down: ({ price }) => ({ price: price / 100 })
+  })
+  const lenient = (fee: z.ZodType) => taking(z.preprocess(each => (typeof each === 'string' ? parse(each) : each), fee))
+  const { past } = deriveUpgrade({ old: lenient(Dollars), new: lenient(Cents) }, { changes: [toCents] })
+  const delegate = { put: async (received: unknown) => received }
+  const put = async (fee: unknown) => (new past.implementation({ delegate } as never) as typeof delegate).put(fee)
+  expect(await put({ price: 5 })).toEqual({ price: 500 })
+  await expect(put('{"price":5}')).rejects.toThrow('arrives encoded')
 })

@@ -2,6 +2,7 @@
 // that part without copying it.
 
 import type { StandardSchemaV1 } from '@standard-schema/spec'
+import { Disallowed } from '../call-refusal.js'
 import type { Convert } from '../change.js'
 import {
   findObjectShapesConvertedByField,
@@ -14,8 +15,8 @@ import {
 } from './link.js'
 import { createLookupStub, pendingLookup } from './lookups.js'
 import { inspectValidator } from './shapes/inspect.js'
-import { expandUnion, listUnionOptions, type ShapeOfKind } from './shapes/shape.js'
-import { createUnionOptionFinder, isObjectWithFields, type PlainObject } from './values.js'
+import { expandUnion, listUnionOptions, type ShapeOfKind, type ValidatorShape } from './shapes/shape.js'
+import { createUnionOptionFinder, hasKind, isObjectWithFields, type PlainObject } from './values.js'
 
 /** `up` converts from the old version to the new one, and `down` converts back. */
 export type ConversionDirection = 'up' | 'down'
@@ -34,17 +35,20 @@ export class ConverterCompiler {
   readonly #linker: ShapeLinker
   readonly #keepsUndeclared: boolean
   readonly #skipsTransforms: boolean
+  readonly #refusesEncoded: boolean
   readonly #compiled = { up: new Map<ShapeLink, ValueConverter>(), down: new Map<ShapeLink, ValueConverter>() }
 
   /**
    * @param use determines what happens to fields that a type does not declare. `stored` keeps such fields, so that no stored data is lost.
    *   `calls` drops them, as a validator would, because they can contain secrets. `arguments` is for arguments without any `change(…)`.
-   *   It leaves the input of a transform as it is, because that input can have any form.
+   *   It leaves the input of a transform as it is, because that input can have any form. `changedArguments` refuses such an input
+   *   if it needs a conversion and lacks the declared form, as a JSON string does.
    */
-  constructor(linker: ShapeLinker, use: 'calls' | 'arguments' | 'stored') {
+  constructor(linker: ShapeLinker, use: 'calls' | 'arguments' | 'changedArguments' | 'stored') {
     this.#linker = linker
     this.#keepsUndeclared = use === 'stored'
     this.#skipsTransforms = use === 'arguments'
+    this.#refusesEncoded = use === 'changedArguments'
   }
 
   /** The `convert` helper that is passed to the author's `up` and `down` functions. */
@@ -69,7 +73,10 @@ export class ConverterCompiler {
     if (known !== undefined) return known
     // Register a forwarding function first, because a recursive type refers to its own converter before that converter has been compiled.
     compiled.set(link, value => converter(value))
-    const converter = listLinksRecursively(link).some(changesValues) ? this.#create(link, direction) : identityConverter
+    const links = listLinksRecursively(link)
+    const created = links.some(changesValues) ? this.#create(link, direction) : identityConverter
+    const mayBeEncoded = this.#refusesEncoded && isTransforming(link) && links.some(each => each.change !== undefined)
+    const converter = mayBeEncoded ? refuseEncodedValues(link[sides[direction][0]], created) : created
     compiled.set(link, converter)
     return converter
   }
@@ -191,6 +198,15 @@ function changesValues({ old, new: next, change, notes }: ShapeLink): boolean {
 
 function isTransforming(link: ShapeLink): boolean {
   return [...expandUnion(link.old), ...expandUnion(link.new)].some(each => each.transforms)
+}
+
+/** A value that the validator decodes only later would pass unconverted, and then mean something else. */
+function refuseEncodedValues(shape: ValidatorShape, convert: ValueConverter): ValueConverter {
+  const options = listUnionOptions(shape)
+  return value => {
+    if (value === undefined || options.some(each => hasKind(each, value))) return convert(value)
+    throw new Disallowed('an argument arrives encoded, so it cannot be converted: call the version that this peer runs')
+  }
 }
 
 function linkOf({ parts }: ShapeLink, role: NestedShapeLink['role']): ShapeLink | undefined {

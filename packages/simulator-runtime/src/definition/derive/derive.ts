@@ -199,10 +199,11 @@ function deriveSimulations(
   options: DerivedMethodOptions & DeclaredChanges
 ): DerivedSimulations {
   const converters = new ConverterCompiler(linker, 'calls')
+  const changingConverters = new ConverterCompiler(linker, 'changedArguments')
   const plainConverters = new ConverterCompiler(linker, 'arguments')
   const compileArguments = (link: ShapeLink) =>
     listLinksRecursively(link).some(each => each.change !== undefined)
-      ? converters.compile(link)
+      ? changingConverters.compile(link)
       : { ...plainConverters.compile(link), ...createDroppedPartFinder(link) }
   const methods = linked.methods.map(each => ({
     ...each,
