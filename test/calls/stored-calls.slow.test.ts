@@ -1,9 +1,10 @@
+import type { Json } from '@instar/core'
 import { runInstar, type LocalPeer } from '@instar/local-network'
 import { expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
 
-const call = async (peer: LocalPeer, method: string, ...args: unknown[]) =>
+const call = async (peer: LocalPeer, method: string, ...args: Json[]) =>
   (await peer.control.call({ method, args, timeoutMs: 60_000 })).result
 const untilBooked = (peer: LocalPeer, fee: string) =>
   expect.poll(() => call(peer, 'booked'), { timeout: 60_000 }).toContain(fee)

@@ -28,6 +28,7 @@ function connect(handlers: Partial<Handlers>) {
       simulationFailed: note,
       unreadable: note,
       timers: note,
+      unconvertedCalls: note,
       callsEnded: () => undefined,
       started: note,
       exception: note,

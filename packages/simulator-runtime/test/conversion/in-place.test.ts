@@ -115,7 +115,7 @@ describe('a conversion in place', () => {
     expect(await object.host.describeConversions()).toEqual([])
     await object.commit()
     await object.host.swept()
-    expect(object.host.meta?.conversions).toBeUndefined()
+    expect((await object.restart()).conversions).toBeUndefined()
   })
 
   it('reruns a live query for a write, and not for the sweep', async () => {

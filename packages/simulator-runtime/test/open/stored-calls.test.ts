@@ -17,7 +17,8 @@ import {
   type ObjectContext,
   type SimulationContext
 } from '../../src/index.js'
-import { createTestNetwork, type TestObject, type TestVersions } from '../../src/testing/index.js'
+import { createTestNetwork, type TestObject } from '../../src/testing/index.js'
+import type { TestVersions } from '../../src/testing/test-plans.js'
 
 type Fee = { readonly price: number; readonly note?: string | undefined }
 
@@ -27,7 +28,7 @@ let isClosed = false
 
 /** All versions look alike, so only a conversion tells dollars from cents. */
 function defineTill(unit: string, Fee: z.ZodType<Fee>) {
-  const contract: Contract = defineContract('Till', {
+  const contract = defineContract('Till', {
     book: command(z.tuple([Fee]), z.void()),
     quote: query(z.tuple([]), Fee),
     send: command(z.tuple([Fee]), z.void()),
@@ -44,16 +45,16 @@ function defineTill(unit: string, Fee: z.ZodType<Fee>) {
       return { price: 2 }
     }
     send(fee: Fee): void {
-      this.ctx.after('ben', contract)['book']?.(fee)
+      this.ctx.after('ben', contract).book(fee)
     }
     ask(): unknown {
-      return this.ctx.peer('ben', contract)['quote']?.()
+      return this.ctx.peer('ben', contract).quote()
     }
     subscribe(fee: Fee, anyVersion: boolean): void {
-      this.ctx.setTimer('fee', contract, { everyMs: 10_000, anyVersion })['book']?.(fee)
+      this.ctx.setTimer('fee', contract, { everyMs: 10_000, anyVersion }).book(fee)
     }
   }
-  return defineClass(contract, Till as never)
+  return defineClass(contract as Contract, Till as never)
 }
 
 const [Dollars, Cents] = [z.object({ price: z.number() }), z.object({ price: z.number(), note: z.string().optional() })]
@@ -79,7 +80,10 @@ async function start(upgrade: TestVersions[number] = derived) {
   }
   const sendBy = (version: 1 | 2, method: string, ...args: unknown[]) =>
     Promise.all([call(version, method, ...args), network.run(100)]).then(([result]) => result)
-  return { network, call: sendBy, bookedWithin }
+  // The type of `network.change` shows authors only the steps of an upgrade.
+  const changeNode = (name: string, step: (object: TestObject) => Promise<unknown>) =>
+    network.change(name, object => step(object as TestObject))
+  return { network, changeNode, call: sendBy, bookedWithin }
 }
 
 async function upgradeAndRetire(object: TestObject): Promise<void> {
@@ -91,25 +95,25 @@ async function upgradeAndRetire(object: TestObject): Promise<void> {
 
 describe('a timer', () => {
   it.each([true, false])('keeps its meaning after its contract is retired (anyVersion: %s)', async anyVersion => {
-    const { network, call, bookedWithin } = await start()
+    const { changeNode, call, bookedWithin } = await start()
     await call(1, 'subscribe', { price: 5 }, anyVersion)
-    await network.change('ada', object => object.upgrade())
+    await changeNode('ada', object => object.upgrade())
     expect(await bookedWithin(10_000)).toEqual(['500 cents'])
-    await network.change('ada', object => object.restart())
-    await network.change('ada', object => object.rollBack(1, 'transform'))
+    await changeNode('ada', object => object.restart())
+    await changeNode('ada', object => object.rollBack(1, 'transform'))
     expect(await bookedWithin(10_000)).toEqual(['5 dollars'])
-    await network.change('ada', upgradeAndRetire)
-    await network.change('ada', object => object.restart())
+    await changeNode('ada', upgradeAndRetire)
+    await changeNode('ada', object => object.restart())
     expect(await bookedWithin(10_000)).toEqual(['500 cents'])
   })
 
   it('with `anyVersion` waits for its own contract if a rollback cannot convert it', async () => {
-    const { network, call, bookedWithin } = await start()
-    await network.change('ada', object => object.upgrade())
+    const { changeNode, call, bookedWithin } = await start()
+    await changeNode('ada', object => object.upgrade())
     await call(2, 'subscribe', { price: 500, note: '!' }, true)
-    await network.change('ada', object => object.rollBack(1, 'transform'))
+    await changeNode('ada', object => object.rollBack(1, 'transform'))
     expect(await bookedWithin(10_000)).toEqual([])
-    await network.change('ada', object => object.upgrade())
+    await changeNode('ada', object => object.upgrade())
     expect(await bookedWithin(1000)).toEqual(['500 cents!'])
   })
 
@@ -124,46 +128,46 @@ describe('a timer', () => {
       constructor(readonly ctx: SimulationContext<Contract>) {}
     }
     for (const name of Object.keys(v1.contract.methods)) Object.assign(past.prototype, { [name]: forward })
-    const { network, call, bookedWithin } = await start(
+    const { changeNode, call, bookedWithin } = await start(
       defineUpgrade({ from: v1, to: defineTill('cents', Fee), past } as never)
     )
     await call(1, 'subscribe', { price: 5 }, true)
-    await network.change('ada', object => object.upgrade())
+    await changeNode('ada', object => object.upgrade())
     expect(await bookedWithin(10_000)).toEqual([expected])
   })
 })
 
 describe('a queued call', () => {
   it('arrives after both peers have retired its contract', async () => {
-    const { network, call, bookedWithin } = await start()
+    const { network, changeNode, call, bookedWithin } = await start()
     network.setConnected('ben', false)
     await call(1, 'send', { price: 5 })
-    for (const name of ['ada', 'ben']) await network.change(name, upgradeAndRetire)
+    for (const name of ['ada', 'ben']) await changeNode(name, upgradeAndRetire)
     network.setConnected('ben', true)
     expect(await bookedWithin(60_000)).toEqual(['500 cents'])
   })
 
   it('uses an older contract if the receiver lacks its own, and waits if it does not fit', async () => {
-    const { network, call, bookedWithin } = await start()
-    await network.change('ada', object => object.upgrade())
+    const { changeNode, call, bookedWithin } = await start()
+    await changeNode('ada', object => object.upgrade())
     for (const note of [undefined, '!', undefined]) await call(2, 'send', { price: 500, ...(note && { note }) })
     expect(await bookedWithin(60_000)).toEqual(['5 dollars'])
-    await network.change('ben', object => object.upgrade())
+    await changeNode('ben', object => object.upgrade())
     expect(await bookedWithin(60_000)).toEqual(['500 cents!', '500 cents'])
   })
 
   it('uses a newer contract if the receiver has retired its own', async () => {
-    const { network, call, bookedWithin } = await start()
-    await network.change('ben', upgradeAndRetire)
-    await network.change('ada', object => object.introduce(2))
+    const { changeNode, call, bookedWithin } = await start()
+    await changeNode('ben', upgradeAndRetire)
+    await changeNode('ada', object => object.introduce(2))
     await call(1, 'send', { price: 5 })
     expect(await bookedWithin(1000)).toEqual(['500 cents'])
   })
 })
 
 it('a call that waits for its response uses an older contract too, and gets a converted result', async () => {
-  const { network, call } = await start()
-  await network.change('ada', object => object.upgrade())
+  const { network, changeNode, call } = await start()
+  await changeNode('ada', object => object.upgrade())
   const [result] = await Promise.all([call(2, 'ask'), network.run(5000)])
   expect(result).toEqual({ price: 200 })
 })
@@ -172,9 +176,9 @@ it.each([
   ['its contract is retired', 1, 5, '500 cents'],
   ['its version is rolled back', 2, 500, '5 dollars']
 ] as const)('a dead letter can be retried after %s', async (_, version, price, expected) => {
-  const { network, call, bookedWithin } = await start()
+  const { network, changeNode, call, bookedWithin } = await start()
   const changeBoth = async (work: (object: TestObject) => Promise<unknown>) => {
-    for (const name of ['ada', 'ben']) await network.change(name, work)
+    for (const name of ['ada', 'ben']) await changeNode(name, work)
   }
   if (version === 2) await changeBoth(object => object.upgrade().then(() => object.commit()))
   isClosed = true
@@ -183,6 +187,6 @@ it.each([
   isClosed = false
   await changeBoth(version === 1 ? upgradeAndRetire : object => object.rollBack(1, 'transform'))
   const ids = network.deadLetters('ada').map(each => each.id)
-  await network.change('ada', async ({ host }) => host.deadLetters()?.retry({ target: { ids } }))
+  await changeNode('ada', async ({ host }) => host.deadLetters()?.retry({ target: { ids } }))
   expect(await bookedWithin(1000)).toEqual([expected])
 })
