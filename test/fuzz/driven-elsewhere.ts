@@ -43,6 +43,8 @@ export const fuzzExemptions: Readonly<Record<string, string>> = {
   'simulator-runtime:decodeRecordFields': 'decodeValue, which is tested, without its error',
   'program:openStateRecordForSwitch': opens,
   'simulator-runtime:openStateDatabase': opens,
+  'simulator-runtime:openStateCopy': opens,
+  'simulator-runtime:decodeEarlierCalls': 'a field of decodeTimer and decodeOutboxCall, which are tested',
   'simulator-runtime:readMetaRecord': "the host's own record, in its own database",
   'simulator-runtime:readValidatedMetaRecord': "the host's own record, in its own database",
   'simulator-runtime:readStateMeta': opens,

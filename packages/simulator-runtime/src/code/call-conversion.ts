@@ -155,7 +155,8 @@ function findStep(from: FacadeCode, to: FacadeCode): ContractStep | undefined {
   return known.get(to)
 }
 
-function hasChangedMethod(name: string, ...[from, to]: [Contract, Contract]): boolean {
+/** Whether a method has other types in two contracts, and neither only extends the other. */
+export function hasChangedMethod(name: string, ...[from, to]: [Contract, Contract]): boolean {
   const pick = (contract: Contract) =>
     serialiseContractTypes({
       ...contract,

@@ -4,6 +4,7 @@
 // - After the commit of an upgrade, the host converts the calls of older contracts in the background. Until then, the past simulation
 //   objects run them. The peer does not retire a contract before that.
 // - The timers with `anyVersion` call the running object, so the switch itself converts them.
+// - After the restore of an older state, a converted call returns to the form that it had then.
 //
 // A call that another contract cannot express keeps its own. The status reports it if it cannot run.
 
@@ -19,6 +20,8 @@ import {
 import type { FacadeCode } from '../code/facade.js'
 import type { LoadedCode } from '../code/load-code.js'
 import type { ServedVersionRegistry } from '../code/served-version-registry.js'
+import { addEarlierCall, findEarlierCall, listCallsBefore } from '../codec/earlier-calls.js'
+import type { Contract } from '../contract/contract.js'
 import type { CallConverter } from '../definition/derive/methods.js'
 import type { HostRuntimeInit } from '../host-types.js'
 import { convertDeadLetters } from '../outbox/dead-letter.js'
@@ -55,21 +58,25 @@ export async function convertStoredCallsForChange(
   if (plan.rollBack === undefined) timers.recordAnyVersionRevision(layer)
   else if (plan.rollBack !== 'copy' && from.revision !== object.revision) {
     const reverse = code.reverse.get(from.current)
-    const unchanged = createUnchangedCallConverter(object.contract, reverse?.contract)
+    const undone = reverse ?? findFacadeCode(code, each => each.revision === from.revision)
+    const unchanged = createKeepingConverter(object.contract, undone?.contract, plan.undoneExtensions !== undefined)
     const convert = plan.undoneExtensions ? unchanged : reverse?.toOldCall
     await timers.convertAnyVersion(layer, object.revision, () => call => tryToConvertCall(convert ?? unchanged, call))
     const undoneIds = plan.undoneExtensions ?? plan.reverse?.flatMap(each => each.contractId ?? []) ?? []
     if (convert !== undefined) {
       const toOld: OutboxCallConverter = async send => {
         const call = undoneIds.includes(send.contractId ?? '') ? await tryToConvertCall(convert, send) : undefined
-        return call && readdress({ ...send, version: object.version }, call, object)
+        const earlier = listCallsBefore(send.earlier, object.revision)
+        return call && readdress({ ...send, version: object.version, earlier }, call, object)
       }
       await convertQueuedCalls(db, toOld, layer)
       await convertDeadLetters(db, toOld, layer)
       for (let undone = object.revision + 1; undone <= from.revision; undone++)
         for await (const timer of timers.queue(undone)) {
           const call = await tryToConvertCall(convert, timer)
-          if (call !== undefined) timers.put(layer, timer.name, withConvertedCall(timer, call, object.revision))
+          const earlier = listCallsBefore(timer.earlier, object.revision)
+          if (call !== undefined)
+            timers.put(layer, timer.name, withConvertedCall(timer, call, object.revision, earlier))
         }
     }
   }
@@ -92,16 +99,25 @@ export function convertAnyVersionTimers(
     const isOwn = (each: FacadeCode): boolean => each.revision === revision
     const own = findFacadeCode(code, isOwn)
     const all = own ? listContractSteps(code, own, revision < object.revision ? 'newer' : 'older') : []
-    const steps = all.slice(0, all.findIndex(each => each.to === object) + 1)
-    if (steps.length > 0) return call => tryToConvertCall(chainSteps(steps), call)
-    const contract = (own ?? findFacadeCode(previous, isOwn))?.contract
-    // An operator has restored an older state, and nothing shows what the later upgrades have done to the arguments.
-    const isUnknown = contract === undefined && revision > object.revision
-    const keep = createUnchangedCallConverter(object.contract, contract)
-    const keepIfEmpty: CallConverter = async (method, args) =>
-      (args as unknown[]).length === 0 ? keep(method, args) : undefined
-    return call => tryToConvertCall(isUnknown ? keepIfEmpty : keep, call)
+    const count = all.findIndex(each => each.to === object) + 1
+    const steps = count > 0 ? all.slice(0, count) : all
+    // The steps end early at a hand-written upgrade. The call then passes only if that upgrade has kept the types of its method.
+    const reached = (steps.at(-1)?.to ?? own ?? findFacadeCode(previous, isOwn))?.contract
+    const rest = count > 0 ? [] : [createKeepingConverter(object.contract, reached, revision < object.revision)]
+    const convert = chainConverters([...steps.map(each => each.convert), ...rest])
+    return call => tryToConvertCall(convert, call)
   })
+}
+
+/**
+ * Returns a converter that changes nothing, and accepts only the calls that mean the same in the contract `to`.
+ * @param from the contract of the calls, if it is loaded
+ * @param isExtension whether one contract is known to extend the other. If neither is known, only calls without arguments pass
+ */
+function createKeepingConverter(to: Contract, from: Contract | undefined, isExtension: boolean): CallConverter {
+  const keep = createUnchangedCallConverter(to, from)
+  if (from !== undefined || isExtension) return keep
+  return async (method, args) => ((args as unknown[]).length === 0 ? keep(method, args) : undefined)
 }
 
 interface StoredCallConverterInit extends Pick<HostRuntimeInit, 'log' | 'onUnconvertedCalls'> {
@@ -134,15 +150,34 @@ export class StoredCallConverter {
         each.derivedMethods !== undefined && (timers.hasRevision(each.revision) || outbox.hasContract(each.contractId))
     )
     onUnconvertedCalls?.(pending.map(each => each.revision))
-    if (isOnTrial || pending.length === 0) return
     this.#running = this.#running
-      .then(() => this.#convert(code, pending))
+      .then(() => this.#restoreEarlierForms(code.object))
+      .then(() => (isOnTrial || pending.length === 0 ? undefined : this.#convert(code, pending)))
       .catch((error: unknown) => log.warn({ err: error }, `stored calls could not be converted: ${messageOf(error)}`))
   }
 
   stop(): Promise<void> {
     this.#stopping.abort()
     return this.#running
+  }
+
+  async #restoreEarlierForms({ revision, version }: FacadeCode): Promise<void> {
+    const { outbox, timers } = this.#init
+    for (const later of timers.listRevisionsAfter(revision))
+      await timers.convert(later, this.#stopping.signal, timer => {
+        const call = findEarlierCall(timer.earlier, revision)
+        return Promise.resolve(
+          call && withConvertedCall(timer, call, call.revision, listCallsBefore(timer.earlier, call.revision))
+        )
+      })
+    if (!outbox.hasVersionAfter(version)) return
+    await outbox.convertCalls(send => {
+      const call = send.version > version ? findEarlierCall(send.earlier, revision) : undefined
+      if (call === undefined) return Promise.resolve(undefined)
+      const { method, args, className = send.className, contractId } = call
+      const earlier = listCallsBefore(send.earlier, call.revision)
+      return Promise.resolve({ ...send, version, method, args, className, contractId, earlier })
+    })
   }
 
   async #convert(code: LoadedCode, pending: readonly FacadeCode[]): Promise<void> {
@@ -152,11 +187,15 @@ export class StoredCallConverter {
       const steps = listContractSteps(code, from, 'newer').filter(each => each.to.role !== 'future')
       await outbox.convertCalls(async send => {
         const moved = send.contractId === from.contractId ? await convertAsFarAsPossible(steps, send) : undefined
-        return moved && readdress(send, moved.call, moved.to)
+        const earlier = addEarlierCall(send.earlier, { ...send, revision: from.revision })
+        return (
+          moved &&
+          readdress({ ...send, earlier, version: Math.max(send.version, moved.to.revision) }, moved.call, moved.to)
+        )
       })
       await timers.convert(from.revision, signal, async timer => {
         const moved = await convertAsFarAsPossible(steps, timer)
-        return moved && withConvertedCall(timer, moved.call, moved.to.revision)
+        return moved && withConvertedCall(timer, moved.call, moved.to.revision, addEarlierCall(timer.earlier, timer))
       })
     }
     if (!signal.aborted && simulations.code === code) onUnconvertedCalls?.([])
@@ -176,10 +215,10 @@ async function convertAsFarAsPossible(
   return moved
 }
 
-function chainSteps(steps: readonly ContractStep[]): CallConverter {
+function chainConverters(converters: readonly CallConverter[]): CallConverter {
   return async (method, args) => {
     let call: Awaited<ReturnType<CallConverter>> = { method, args: args as unknown[] }
-    for (const { convert } of steps) call &&= await convert(call.method, call.args)
+    for (const convert of converters) call &&= await convert(call.method, call.args)
     return call
   }
 }

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto'
 import { parseTraceparent } from '@instar/core'
 import { decodeRecordFields, encodeValue } from '../codec/codec.js'
+import { decodeEarlierCalls, encodeEarlierCalls, type EarlierCall } from '../codec/earlier-calls.js'
 import type { ByteKey, WriteLayer } from '../state/write-layer.js'
 import type { CommandStateAccess } from '../state/request-access.js'
 import { type OutgoingCall } from '../host-types.js'
@@ -10,7 +11,7 @@ export interface OutboxCall extends Pick<
   OutgoingCall,
   'peer' | 'className' | 'method' | 'args' | 'trail' | 'traceparent'
 > {
-  /** The version of the code that made the call. It stays the same, even if this peer upgrades before it sends the call. */
+  /** The version of the code that made the call, or the version to whose contract it was converted. */
   readonly version: number
   /**
    * The number of peers that the call has passed through. The receiver recognises a call from another object by the presence of this field.
@@ -39,6 +40,8 @@ export interface StoredOutboxCall extends OutboxCall {
    * restored backup.
    */
   readonly mayHaveRun?: boolean
+  /** The forms that the call had before its conversions. */
+  readonly earlier?: readonly EarlierCall[]
 }
 
 /** Returns a call in another contract, or `undefined` to leave it as it is. */
@@ -95,6 +98,8 @@ export function encodeOutboxCall(send: StoredOutboxCall): Buffer {
   const { session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent } = send
   const record = [format, session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent]
   // New fields go at the end of the record, where Instar 0.4.0 ignores them.
+  if (send.earlier?.[0] !== undefined)
+    return Buffer.from(encodeValue([...record, send.mayHaveRun, send.traceparent, encodeEarlierCalls(send.earlier)]))
   if (send.traceparent !== undefined) return Buffer.from(encodeValue([...record, send.mayHaveRun, send.traceparent]))
   return Buffer.from(encodeValue(send.mayHaveRun === true ? [...record, true] : record))
 }
@@ -122,7 +127,8 @@ export function decodeOutboxCall(bytes: Uint8Array): StoredOutboxCall | undefine
     hops,
     trail,
     contractId,
-    sent
+    sent,
+    ...(Array.isArray(record[15]) && { earlier: decodeEarlierCalls(record[15]) })
   } as StoredOutboxCall
   const traceparent = parseTraceparent(record[14])
   return { ...send, ...(mayHaveRun === true && { mayHaveRun }), ...(traceparent !== undefined && { traceparent }) }

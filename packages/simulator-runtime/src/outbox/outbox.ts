@@ -163,6 +163,12 @@ export class Outbox implements OutboxControl {
     return !this.deadLetters.isEmpty || this.#listEntries().some(each => each.send.contractId === contractId)
   }
 
+  /** Whether a queued call or a dead letter belongs to a later version. */
+  hasVersionAfter(version: number): boolean {
+    const calls = [...this.#listEntries().map(each => each.send), ...this.deadLetters.list({ countMax: Infinity })]
+    return calls.some(each => each.version > version)
+  }
+
   /** Replaces queued calls and dead letters with converted ones. They keep their places. @throws InstarError Stopped */
   async convertCalls(convert: OutboxCallConverter): Promise<void> {
     // A call can move between the two queues meanwhile.

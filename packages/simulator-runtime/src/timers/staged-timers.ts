@@ -3,6 +3,7 @@ import { encodeValue } from '../codec/codec.js'
 import type { Contract, ArgumentsSchema } from '../contract/contract.js'
 import type { TimerOptions } from '../definition/timer.js'
 import type { Facade } from '../code/facade.js'
+import { hasChangedMethod } from '../code/call-conversion.js'
 import { createOutOfContractError, resolveCalledContract } from '../code/call-errors.js'
 import { validateWithSchema } from '../code/validate.js'
 import { toStagedCallPrefix } from '../outbox/outbox-call.js'
@@ -49,7 +50,6 @@ export class StagedTimers {
     const revision = anyVersion
       ? runningRevisionPlaceholder
       : resolveCalledContract(facade, contract, 'ctx.setTimer').revision
-    const otherRevision = anyVersion ? findOtherRevision(facade, contract) : undefined
     if (revision === undefined)
       throw createOutOfContractError(
         facade,
@@ -67,7 +67,8 @@ export class StagedTimers {
     for (const [method, { kind, input }] of Object.entries(contract.methods)) {
       if (kind === 'query') continue
       stub[method] = (...args) => {
-        const called = args.length === 0 ? revision : (otherRevision ?? revision)
+        const called =
+          (anyVersion && args.length > 0 ? findOtherRevision(facade, contract, method) : undefined) ?? revision
         const call = { revision: called, method, args: encodeTimerArguments(facade, method, input, args) }
         this.#stage(facade, [name, { name, ...call, ...times, caller: this.#caller, attempts: 0 }])
       }
@@ -131,13 +132,14 @@ export class StagedTimers {
 
 /**
  * Returns the revision of a contract that is not the running object's. Its arguments must pass through a simulation object, also with
- * `anyVersion`. The class of a twin is exempt, because it sets the same timers as it would as the running object.
+ * `anyVersion`. The class of a twin sets the same timers as it would as the running object, so it is exempt if the method keeps its types.
  */
-function findOtherRevision(facade: Facade, contract: Contract): number | undefined {
+function findOtherRevision(facade: Facade, contract: Contract, method: string): number | undefined {
   let object = facade
   while (object.delegate !== undefined) object = object.delegate
   const revision = facade.calls.get(contract)?.revision
-  return facade.model === 'twin' || revision === object.revision ? undefined : revision
+  if (revision === object.revision) return undefined
+  return facade.model === 'twin' && !hasChangedMethod(method, contract, object.contract) ? undefined : revision
 }
 
 function validateTimerOptions(name: unknown, { afterMs, atMs, everyMs }: TimerOptions): string | undefined {

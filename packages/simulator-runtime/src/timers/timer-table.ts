@@ -1,4 +1,6 @@
 import type { StateMeta } from '@instar/core'
+import { decodeValue } from '../codec/codec.js'
+import { addEarlierCall, listCallsBefore } from '../codec/earlier-calls.js'
 import { toKeySpacePrefix, toUndoKeySpace } from '../state/key-spaces.js'
 import type { ByteKey, WriteLayer } from '../state/write-layer.js'
 import { iterateEntryChunks } from '../state/merged-entries.js'
@@ -123,9 +125,16 @@ export class TimerTable {
       const convert = createConverter(from)
       for await (const timer of this.queue(runningRevisionPlaceholder)) {
         // The host sets this timer again if its method changes.
-        const call = timer.name === membersChangedTimerName ? timer : await convert(timer)
-        if (call?.method === timer.method && Buffer.compare(call.args, timer.args) === 0) continue
-        this.put(layer, timer.name, withConvertedCall(timer, call ?? timer, call ? timer.revision : from))
+        if (timer.name === membersChangedTimerName) continue
+        const { method, args } = timer
+        const call = timer.earlier?.find(each => each.revision === revision) ?? (await convert(timer))
+        const hasArguments = (decodeValue(args) as unknown[]).length > 0
+        if (call?.method === method && !hasArguments && Buffer.compare(call.args, args) === 0) continue
+        const earlier =
+          call !== undefined && from < revision
+            ? addEarlierCall(timer.earlier, { revision: from, method, args })
+            : listCallsBefore(timer.earlier, call ? revision : from)
+        this.put(layer, timer.name, withConvertedCall(timer, call ?? timer, call ? timer.revision : from, earlier))
       }
     } else if (this.summary(layer).anyVersionRevision === undefined) return
     this.putSummary(layer, { ...this.summary(layer), anyVersionRevision: revision })

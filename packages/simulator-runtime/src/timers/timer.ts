@@ -1,5 +1,6 @@
 import { computeBackoffMs } from '@instar/core'
 import { decodeRecordFields, encodeValue } from '../codec/codec.js'
+import { decodeEarlierCalls, encodeEarlierCalls, type EarlierCall } from '../codec/earlier-calls.js'
 
 /** A scheduled call to one of the object's own commands or flows. All timestamps are in milliseconds since 1970. */
 export interface StoredTimer {
@@ -26,6 +27,8 @@ export interface StoredTimer {
    * these calls.
    */
   readonly sent?: readonly string[]
+  /** The forms that the call had before its conversions. */
+  readonly earlier?: readonly EarlierCall[]
 }
 
 /** A special value for a timer's `revision` (the contract version to call): the timer calls whichever version the peer is running. */
@@ -70,9 +73,10 @@ export function scheduleTimerRetry(timer: StoredTimer, nowMs: number): StoredTim
 export function withConvertedCall(
   timer: StoredTimer,
   { method, args }: Pick<StoredTimer, 'method' | 'args'>,
-  revision: number
+  revision: number,
+  earlier: readonly EarlierCall[]
 ): StoredTimer {
-  return { ...timer, method, args, revision, attempts: 0, nextMs: timer.dueMs }
+  return { ...timer, method, args, revision, earlier, attempts: 0, nextMs: timer.dueMs }
 }
 
 /** Returns the timer after its command has run, or undefined if it does not recur. Missed runs are skipped. */
@@ -101,7 +105,9 @@ const format = 1
 export function encodeTimer(timer: StoredTimer): Buffer {
   const { name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller } = timer
   const fields = [format, name, revision, method, args, dueMs, everyMs, isDate, attempts, nextMs, writtenMs, caller]
-  const { sent = [] } = timer
+  const { sent = [], earlier = [] } = timer
+  // Instar 0.5.0 ignores the last field.
+  if (earlier.length > 0) return Buffer.from(encodeValue([...fields, sent, encodeEarlierCalls(earlier)]))
   return Buffer.from(encodeValue(sent.length === 0 ? fields : [...fields, sent]))
 }
 
@@ -127,7 +133,8 @@ export function decodeTimer(bytes: Uint8Array): StoredTimer | undefined {
     attempts,
     nextMs,
     writtenMs,
-    caller
+    caller,
+    ...(Array.isArray(record[13]) && { earlier: decodeEarlierCalls(record[13]) })
   } as StoredTimer
   return Array.isArray(sent) ? { ...timer, sent: sent.map(String) } : timer
 }

@@ -107,6 +107,11 @@ export class TimerManager implements TimerControl {
     return this.#revisions().includes(revision)
   }
 
+  /** Lists the contracts after `revision` that have timers. */
+  listRevisionsAfter(revision: number): number[] {
+    return this.#revisions().filter(each => each > revision)
+  }
+
   /** Replaces the timers of a contract with converted ones, in small batches between commands. `undefined` leaves a timer as it is. */
   async convert(
     revision: number,

@@ -11,6 +11,7 @@ import {
   defineUpgrade,
   Failed,
   flow,
+  opaque,
   query,
   revision,
   type Contract,
@@ -65,6 +66,19 @@ const toCents = change(Dollars, Cents, {
 })
 const derived = defineUpgrade({ from: v1, to: v2, changes: [toCents], stored: {} })
 
+/** Adds shadow methods that change nothing, because a till has no state. */
+function withShadows({ implementation }: typeof v1) {
+  const shadowed = class extends (implementation as new () => object) {}
+  for (const name of ['$book', '$send', '$subscribe']) Object.assign(shadowed.prototype, { [name]: () => opaque })
+  return shadowed
+}
+const twinCents = defineTill('cents', revision(2, Dollars))
+const twin = defineUpgrade({
+  from: v1,
+  to: twinCents,
+  twin: { map: () => undefined, future: withShadows(twinCents), past: withShadows(v1) }
+} as never)
+
 async function start(upgrade: TestVersions[number] = derived) {
   ;[booked, isClosed] = [[], false]
   const directory = await mkdtemp(join(tmpdir(), 'instar-stored-calls-'))
@@ -93,6 +107,14 @@ async function upgradeAndRetire(object: TestObject): Promise<void> {
   await object.retire(1)
 }
 
+async function upgradeAndRestore(object: TestObject): Promise<void> {
+  await object.upgrade()
+  await object.commit()
+  await object.host.swept()
+  await object.rollBack(1, 'copy')
+  await object.host.swept()
+}
+
 describe('a timer', () => {
   it.each([true, false])('keeps its meaning after its contract is retired (anyVersion: %s)', async anyVersion => {
     const { changeNode, call, bookedWithin } = await start()
@@ -106,6 +128,29 @@ describe('a timer', () => {
     await changeNode('ada', object => object.restart())
     expect(await bookedWithin(10_000)).toEqual(['500 cents'])
   })
+
+  it.each([true, false])(
+    'runs after the restore of the state before its conversion (anyVersion: %s)',
+    async anyVersion => {
+      const { changeNode, call, bookedWithin } = await start()
+      await call(1, 'subscribe', { price: 5 }, anyVersion)
+      await changeNode('ada', upgradeAndRestore)
+      expect(await bookedWithin(10_000)).toEqual(['5 dollars'])
+    }
+  )
+
+  it.each([
+    ['before', 2, 500, '500 cents'],
+    ['after', 1, 5, '5 dollars']
+  ] as const)(
+    'with `anyVersion` keeps the types of a twin that sets it %s the switch',
+    async (when, version, price, expected) => {
+      const { changeNode, call, bookedWithin } = await start(twin)
+      await changeNode('ada', object => (when === 'before' ? object.introduce(2) : object.upgrade()))
+      await call(version, 'subscribe', { price }, true)
+      expect(await bookedWithin(10_000)).toEqual([expected])
+    }
+  )
 
   it('with `anyVersion` waits for its own contract if a rollback cannot convert it', async () => {
     const { changeNode, call, bookedWithin } = await start()
@@ -145,6 +190,16 @@ describe('a queued call', () => {
     for (const name of ['ada', 'ben']) await changeNode(name, upgradeAndRetire)
     network.setConnected('ben', true)
     expect(await bookedWithin(60_000)).toEqual(['500 cents'])
+  })
+
+  it('does not block later calls after the restore of the state before its conversion', async () => {
+    const { network, changeNode, call, bookedWithin } = await start()
+    network.setConnected('ben', false)
+    await call(1, 'send', { price: 5 })
+    await changeNode('ada', upgradeAndRestore)
+    await call(1, 'send', { price: 7 })
+    network.setConnected('ben', true)
+    expect(await bookedWithin(60_000)).toEqual(['5 dollars', '7 dollars'])
   })
 
   it('uses an older contract if the receiver lacks its own, and waits if it does not fit', async () => {
