@@ -12,11 +12,11 @@ const arrows = {
   disk: ['core'],
   network: ['core', 'disk', 'signer', 'rpc'],
   sandbox: ['core', 'disk', 'simulator-runtime'],
-  driver: ['core', 'disk', 'simulator-runtime', 'rpc'],
-  // The two drivers never import each other. Only `gateway` and `node` know both.
+  driver: ['core', 'disk', 'simulator-runtime', 'rpc', 'sandbox'],
+  // The two drivers never import each other. `program` is a plug-in: of the product, only the command imports it.
   host: ['core', 'disk', 'simulator-runtime', 'rpc', 'sandbox', 'driver'],
   program: ['core', 'disk', 'simulator-runtime', 'sandbox', 'driver'],
-  gateway: ['core', 'disk', 'signer', 'simulator-runtime', 'rpc', 'network', 'driver', 'host', 'program'],
+  gateway: ['core', 'disk', 'signer', 'simulator-runtime', 'rpc', 'network', 'driver', 'host'],
   node: [
     'core',
     'disk',
@@ -28,7 +28,6 @@ const arrows = {
     'sandbox',
     'driver',
     'host',
-    'program',
     'gateway'
   ],
   client: ['core', 'rpc', 'simulator-runtime'],
@@ -45,6 +44,7 @@ const arrows = {
     'bundler',
     'images',
     'sandbox',
+    'driver',
     'program',
     'node',
     'client',

@@ -6,7 +6,7 @@ import { defaultModuleBundleId, type HostPlan, type ObjectPlan } from '@instar/c
 import { dataPaths, ScratchFolderManager } from '@instar/disk'
 import type { Driver, ServiceExit } from '@instar/driver'
 import { ClassDriver } from '@instar/host'
-import { createLiveEnvironment, FolderVolumes, ProgramDriver, ProgramRunner } from '@instar/program'
+import { createLiveEnvironment, FolderVolumes, ProgramDriver, ProgramRunner } from '@instar/program/internal'
 import { Launcher } from '@instar/sandbox'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import { pino } from 'pino'

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import { shiftOwnerIds } from '@instar/program'
+import { shiftOwnerIds } from '@instar/program/internal'
 import { expect, test } from 'vitest'
 import { findDescendantPid } from '../fixtures/processes.js'
 import { sh, startServingPeer, untilRunsVersion } from './shell-image.js'

@@ -9,6 +9,40 @@ export type {
 } from './driver.js'
 export { CallHealthMonitor, type OutgoingCallCounts } from './health-monitor.js'
 export { CallRateMonitor } from './load-monitor.js'
+export {
+  type BoundEndpoint,
+  extractEndpointName,
+  findBindError,
+  hasPrivateNetwork,
+  type HostAndPort,
+  type ProcessImageFields,
+  type ProgramImageFields,
+  type ProgramNetworkFields,
+  resolveEndpointSettings,
+  usesSecondaryPorts
+} from './plugin/endpoints.js'
+export { type MemberListProvider, membersFileName, type ProgramMember } from './plugin/members.js'
+export { extractProcessName, listOperatorMounts, type OperatorMount } from './plugin/mounts.js'
+export type {
+  BackedUpFiles,
+  BackedUpFolder,
+  DriverContext,
+  DriverModule,
+  DriverPlugin,
+  ExecRequest,
+  FileAttributeAccess,
+  FileReplacement,
+  FolderAdoption,
+  ModuleHost,
+  PeerPaths,
+  PluggedDriver,
+  ProgramFailureOutput,
+  RunningExec,
+  RunWithIsolatedHost,
+  ServiceBackup,
+  ServiceFiles
+} from './plugin/plugin.js'
+export { type GateRequestScope, ProgramGate, type ProgramLease } from './plugin/program-gate.js'
 export { callProbeMethod, toFailedProbeOutcome } from './probe.js'
 export {
   hasSuccessStatus,
@@ -29,6 +63,7 @@ export {
   runReplayPass
 } from './replay/replay.js'
 export { RouteTable, toRoutePattern } from './routes.js'
+export { copyStateDatabases } from './state-backup.js'
 export {
   isUpgradeAtFault,
   RehearsalNotRunError,

@@ -8,7 +8,7 @@ import {
   omitUndefined,
   type ProgramPlan
 } from '@instar/core'
-import { findBindError, usesSecondaryPorts, type BoundEndpoint, type PortAllocator } from '@instar/program'
+import { type BoundEndpoint, findBindError, type PluggedDriver, usesSecondaryPorts } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import pLimit from 'p-limit'
 import { formatListenAddress, isLoopbackHost } from './http/listen-address.js'
@@ -22,8 +22,7 @@ export interface RunningListener {
   stop(): Promise<void>
 }
 
-export interface EndpointListenersInit {
-  readonly ports: Pick<PortAllocator, 'bind'>
+export interface EndpointListenersInit extends Pick<PluggedDriver, 'bindEndpoints'> {
   readonly listen: (endpoint: BoundEndpoint, settings: TcpSettings) => Promise<RunningListener>
   /** Runs when the status or the problems may have changed. */
   readonly onChange: () => void
@@ -82,7 +81,7 @@ export class EndpointListeners {
   /** Checks that each endpoint of the running program can be bound with these configuration values. @throws InstarError BadInput */
   async assertBindable(values: ConfigValues): Promise<void> {
     if (this.#program === undefined) return
-    const endpoints = await this.#init.ports.bind(this.#program, values, usesSecondaryPorts(this.#endpoints))
+    const endpoints = await this.#init.bindEndpoints(this.#program, values, usesSecondaryPorts(this.#endpoints))
     for (const endpoint of endpoints) {
       const before = this.#endpoints.find(each => each.name === endpoint.name)
       if (isDeepStrictEqual(endpoint, before)) continue

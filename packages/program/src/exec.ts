@@ -12,28 +12,14 @@ import {
   type ProcessPlan,
   type ProgramPlan
 } from '@instar/core'
-import { resizeTerminal, type RunningCommand, type TerminalSize } from '@instar/sandbox'
+import type { ExecRequest, RunningExec } from '@instar/driver'
+import { resizeTerminal } from '@instar/sandbox'
 import type { ProgramJob } from './launch/environment.js'
 import { listDependencies } from './launch/job.js'
 import { ProgramProcesses } from './processes/program-processes.js'
 import type { ProgramRunner } from './processes/program-runner.js'
 import { StateRecord, type StateRecordLocation } from './switch/state-record.js'
 import { createVersionJob } from './switch/switch-steps.js'
-
-/** The operator's request to run a command with `instar exec`. */
-export interface ExecRequest {
-  /** The name of the process in whose environment the command runs. Default: the main process. */
-  readonly process?: string | undefined
-  readonly command: readonly string[]
-  readonly terminal?: TerminalSize | undefined
-}
-
-/** A running command of `instar exec`. The caller must read both output streams to their end, or destroy them. */
-export interface RunningExec extends Pick<RunningCommand, 'streams'> {
-  readonly resize: (size: TerminalSize) => void
-  /** `message` is set if the peer has terminated the command. Never rejects. */
-  readonly exited: Promise<{ readonly code: number; readonly message?: string | undefined }>
-}
 
 interface ExecContext extends Omit<StateRecordLocation, 'stateDirectory'> {
   readonly runner: ProgramRunner

@@ -2,6 +2,7 @@
 // with more privileges. The peer calls these functions by name over IPC.
 
 import { measureFolderBytesWithinBudget, removeDirectory, symlinkSafeFs } from '@instar/disk'
+import { syncChangedEntries, writeFolderClaim } from '@instar/driver/files'
 import { findRootDatabases } from './count/root-databases.js'
 import { adoptDirectory } from './files/adopted.js'
 import { estimateChangedBytes } from './files/aside.js'
@@ -9,12 +10,10 @@ import { countFolderDifferences, hasSameFiles } from './files/compare-folders.js
 import { DirectoryCopy, type DirectoryCopyInit } from './files/copy-directory.js'
 import * as dataFolder from './files/data-folder.js'
 import { deduplicateSetAsideFiles } from './files/deduplicate-aside.js'
-import { syncChangedEntries } from './files/directories.js'
 import * as imageFiles from './files/image-files.js'
 import * as owners from './files/owners.js'
 import { listFilesWrittenToRootVolume } from './files/roots.js'
 import { loadFingerprints, saveFingerprints } from './files/snapshot-base.js'
-import { writeFolderClaim } from './files/stamp.js'
 import { IpcChannel, type IpcMessage } from './helper/ipc-channel.js'
 
 const copies = new Map<string, DirectoryCopy>()

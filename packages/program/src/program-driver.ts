@@ -25,7 +25,10 @@ import {
 import type { ScratchFolderManager } from '@instar/disk'
 import {
   type Driver,
+  type ExecRequest,
+  type ModuleHost,
   type ProbeEffect,
+  type RunningExec,
   type SampledRead,
   type ServedHostPlan,
   type ServiceExit,
@@ -40,12 +43,12 @@ import type { ConfigValues } from '@instar/simulator-runtime'
 import { collectProgramConfigValidators, ConfigResolver } from '@instar/simulator-runtime/host'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
-import { ExecManager, prepareStateForExec, selectProcessPlan, type ExecRequest, type RunningExec } from './exec.js'
+import { ExecManager, prepareStateForExec, selectProcessPlan } from './exec.js'
 import { assertLaunchable } from './launch/launch.js'
 import { assertMountsCompatible } from './launch/operator-settings.js'
 import { runReadinessProbe } from './processes/program-checks.js'
 import { createJobDatabases, type ProgramRunner, type RunningProgram } from './processes/program-runner.js'
-import { ProgramModule, type ModuleHost } from './program-module.js'
+import { ProgramModule } from './program-module.js'
 import { rehearseProgram } from './rehearsal/rehearse-program.js'
 import { decideStopForBackup } from './supervisor/queries.js'
 import { shouldStopBeforeRollbackRetry, type ProgramSwitchFailure } from './supervisor/rollback-rules.js'

@@ -5,23 +5,10 @@
 // - A call that is not HTTP, such as `instar call`, starts a host. That host ends with the next switch.
 
 import { defaultModuleBundleId, type HostPlan, type StateMeta } from '@instar/core'
-import type { Driver, ServedHostPlan, SwitchOptions } from '@instar/driver'
+import type { ModuleHost, ServedHostPlan, SwitchOptions } from '@instar/driver'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import { withProgramPort, type RunningProgram } from './processes/program-runner.js'
-import type { RunWithIsolatedHost } from './rehearsal/replay-target.js'
 import { hasTranslators } from './switch/state-record.js'
-
-/**
- * The host process that runs the code in a program's module. The driver that runs classes also implements this interface. That driver
- * reports exits of the host process itself.
- */
-export interface ModuleHost extends Driver {
-  /** Queues new calls, drains the running ones, and waits until the host process has exited. */
-  close(): Promise<void>
-  /** Queues calls while no host process serves them. */
-  hold(): void
-  readonly visit: RunWithIsolatedHost
-}
 
 /** Loads the routes of a program, and runs its translators. The methods throw the errors of the host process. */
 export class ProgramModule {

@@ -13,7 +13,7 @@ export {
   prepareUserNamespaceCommandPrefix
 } from './user-namespace.js'
 export { containerIdMax, formatIdMap, type IdMap, type LinuxUser } from './id-maps.js'
-export { type LaunchCommand, Launcher } from './launcher.js'
+export { type LaunchCommand, Launcher, type LauncherInit } from './launcher.js'
 export { cgroupLimitsSchema, type ProgramLimits } from './limits.js'
 export { extractIsolationFailureMessage } from './live-mounts.js'
 export type { OverlayLayers } from './holder-arguments.js'

@@ -11,8 +11,8 @@ import {
   sandboxReleasePath,
   type Program
 } from '@instar/core'
+import { claimFileName } from '@instar/driver/files'
 import type { BuiltProgram } from '@instar/planner'
-import { claimFileName } from '@instar/program'
 import { collectMigrationStepFiles } from './step-files.js'
 
 /**

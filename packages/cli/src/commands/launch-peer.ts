@@ -12,6 +12,7 @@ import {
 } from '@instar/node/control'
 import { withControlClient } from '../control/connect.js'
 import { createControlClient, type ControlClient } from '../control/control-client.js'
+import { drivers } from '../drivers.js'
 import { interruptedExitCode } from '../exit-code.js'
 import { copyLogLineToJournald, maybeNotifySystemdReady } from '../install/report-to-systemd.js'
 import { passphraseEnvVariable, type CommandOutput, type Io } from '../io.js'
@@ -109,7 +110,7 @@ async function runPeer(io: PeerIo, peerOptions: PeerOptions, restart?: () => voi
     // Load the large node package only here, so that all other commands start quickly.
     const { createPeer } = await import('@instar/node')
     const onLog = logsToSystemdJournal(io) ? (line: string) => copyLogLineToJournald(line, io) : undefined
-    const peer = await createPeer({ ...peerOptions, ...omitUndefined({ onLog }) })
+    const peer = await createPeer({ ...peerOptions, drivers, ...omitUndefined({ onLog }) })
     // The peer can fail before the `await` below. Without this handler, Node would then end the process.
     peer.stopped.catch(() => undefined)
     // Ignore errors of `stop` here, because `peer.stopped` reports them too.

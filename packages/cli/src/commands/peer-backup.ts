@@ -12,6 +12,7 @@ import {
 import { dataPaths } from '@instar/node/control'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
+import { drivers } from '../drivers.js'
 import { isFolder } from '../files.js'
 import { installPeer, prepareDirectoryForRestore } from '../install/install-peer.js'
 import type { Io } from '../io.js'
@@ -66,7 +67,11 @@ async function runBackup(io: Io, name: string, options: PeerCommandOptions): Pro
   const unsubscribe = io.onInterrupt(() => interrupted.abort())
   try {
     const directory = resolveDataDirectory(options, io)
-    await writeBackup(join(directory, folder), file, interrupted.signal, work => runAsPeerUser(directory, work))
+    await writeBackup(join(directory, folder), file, {
+      drivers,
+      signal: interrupted.signal,
+      asOwner: work => runAsPeerUser(directory, work)
+    })
   } catch (thrown) {
     throw interrupted.signal.aborted ? new InstarError('Stopped', 'The backup was interrupted.') : thrown
   } finally {
@@ -100,7 +105,7 @@ export async function acceptManuallyRestoredFolder(
     const question = `The service will run on ${folder} as it is now, without a migration. Accept it?`
     return confirm(question, options, io)
   }
-  const result = await runAsPeerUser(directory, () => acceptMismatchedDataFolder(directory, confirmFolder))
+  const result = await runAsPeerUser(directory, () => acceptMismatchedDataFolder(directory, confirmFolder, { drivers }))
   io.result(
     result,
     () => `${isDry ? 'Would accept' : 'Accepted'} ${result.folder}. A running peer then starts the service by itself.`
@@ -123,6 +128,7 @@ export async function runRestoreFromBackup(io: Io, name: string, options: Restor
     restoreBackup({
       file,
       opened,
+      drivers,
       dataDirectory,
       now: io.now,
       queuedCalls: options.queuedCalls,

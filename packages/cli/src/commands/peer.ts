@@ -28,6 +28,7 @@ import { uploadBundles } from '../authoring/upload-bundles.js'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
+import { drivers } from '../drivers.js'
 import { isFolder } from '../files.js'
 import type { Io } from '../io.js'
 import { confirm, type ConfirmOptions } from '../options/confirm.js'
@@ -177,6 +178,7 @@ function addPeerRestore(peer: CliCommand): void {
         confirm(`${describeRestoreLoss(offer)} Restore the state of version ${offer.version}?`, options, io)
       const { offer, done } = await runAsPeerUser(dataDirectory, () =>
         restorePeer({
+          drivers,
           dataDirectory,
           version,
           now: io.now,
@@ -227,7 +229,7 @@ function addPeerReset(peer: CliCommand): void {
         return
       }
       const { resetPeer } = await import('@instar/node')
-      const reset = await runAsPeerUser(dataDirectory, () => resetPeer({ dataDirectory, now: io.now }))
+      const reset = await runAsPeerUser(dataDirectory, () => resetPeer({ dataDirectory, drivers, now: io.now }))
       const { peer, aside, moved, adopted, closed, joinsAsNewcomer } = reset
       const next = joinsAsNewcomer
         ? 'At its next start, the peer connects to another one and joins the network again'

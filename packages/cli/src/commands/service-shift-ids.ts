@@ -40,7 +40,7 @@ async function shiftIds(
 ): Promise<void> {
   const { allocateSubordinateIds, createSystemUser, findUserIdMaps, defaultPeerUser, systemFolderPattern } =
     await import('../install/users.js')
-  const { shiftOwnerIds } = await import('@instar/program')
+  const { shiftOwnerIds } = await import('@instar/program/internal')
   const folders = names.map(name => {
     const path = resolve(io.cwd, name)
     if (isFolder(path) && !systemFolderPattern.test(realpathSync(path))) return realpathSync(path)

@@ -2,6 +2,7 @@ import { glob } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ignoreErrorCode, InstarError } from '@instar/core'
 import type { ConfigChange, ConfigReport } from '@instar/node/control'
+import { drivers } from '../drivers.js'
 import type { Io } from '../io.js'
 import { confirm, type ConfirmOptions } from '../options/confirm.js'
 import { type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
@@ -20,7 +21,7 @@ export async function getOrChangePeerConfig(
   if (report !== undefined) return report
   const { configureStoppedPeer } = await import('@instar/node')
   const directory = resolveDataDirectory(options, io)
-  return runAsPeerUser(directory, () => configureStoppedPeer(directory, wanted))
+  return runAsPeerUser(directory, () => configureStoppedPeer(directory, wanted, { drivers }))
 }
 
 /**

@@ -8,10 +8,12 @@ import { chown, copyFile, mkdir, rm, symlink, writeFile } from 'node:fs/promises
 import { EOL } from 'node:os'
 import { dirname } from 'node:path'
 import { ignoreErrorCode, InstarError } from '@instar/core'
+import { snapshotsFolderName } from '@instar/driver/files'
 import { dataPaths, type ConfigChange } from '@instar/node/control'
-import { hasShiftedOwnerIds, shiftOwnerIds, snapshotsFolderName } from '@instar/program'
+import { hasShiftedOwnerIds, shiftOwnerIds } from '@instar/program/internal'
 import { listMissingContainerPackages } from '@instar/sandbox'
 import { withControlClient } from '../control/connect.js'
+import { drivers } from '../drivers.js'
 import { CheckFailedError } from '../exit-code.js'
 import { writeAtomically } from '../files.js'
 import type { Io } from '../io.js'
@@ -145,7 +147,7 @@ async function planInstallation(
     // Skip the validation of the options if the peer runs a release of Instar that an update has delivered. That release may have written
     // settings that the release running this command does not know.
     if (isFirstPeer !== true && !(await node.shouldLaunchNewerInstar(peer))) await node.assertValidPeerOptions(peer)
-    if (change !== undefined) await node.configureStoppedOrNewPeer(data, { ...change, dryRun: true })
+    if (change !== undefined) await node.configureStoppedOrNewPeer(data, { ...change, dryRun: true }, { drivers })
   })
   const { command, copyFrom } = findInstarInstallation()
   const uid = statSync(data, { throwIfNoEntry: false })?.uid ?? 0
@@ -159,7 +161,7 @@ async function planInstallation(
   const unit = async () => {
     const ids = await findUserIdMaps(user)
     return asOwner(async () => {
-      const writable = [...new Set([...(await node.listWritableFolders(data)), ...adopted])]
+      const writable = [...new Set([...(await node.listWritableFolders(data, { drivers })), ...adopted])]
       const granted = await node.loadGrantedPaths(data, peer.settings)
       return renderSystemdUnit({ instar: command, user, data, words, writable, granted, ids })
     })
@@ -194,7 +196,7 @@ async function planInstallation(
   add(given.length > 0, `give ${given.join(' and ')} to the user ${user}`, () => chownFolders(given, data, user))
   const names = Object.keys(change?.set ?? {})
   add(names.length > 0, `store the values ${names.join(', ')}`, () =>
-    asOwner(() => node.configureStoppedOrNewPeer(data, change))
+    asOwner(() => node.configureStoppedOrNewPeer(data, change, { drivers }))
   )
   const [script = ''] = command
   const hasLink = lstatSync(commandSymlinkPath, { throwIfNoEntry: false }) !== undefined

@@ -2,7 +2,7 @@
 
 import { readdirSync, statSync } from 'node:fs'
 import { InstarError } from '@instar/core'
-import { hasShiftedOwnerIds } from '@instar/program'
+import { hasShiftedOwnerIds } from '@instar/program/internal'
 import { buildAddSubordinateIdsCommand, currentUser, findUidAndGidMaps } from '@instar/sandbox'
 import { quote } from 'shlex'
 import { findSystemUser, runSystemTool } from './machine.js'

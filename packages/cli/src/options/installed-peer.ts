@@ -5,6 +5,7 @@ import { readFileSync, statSync } from 'node:fs'
 import { maybeParseJson } from '@instar/core'
 import type { PeerOptions } from '@instar/node'
 import { dataPaths } from '@instar/node/control'
+import { drivers } from '../drivers.js'
 
 export const systemdUnitName = 'instar.service'
 export const systemdUnitFile = `/etc/systemd/system/${systemdUnitName}`
@@ -93,9 +94,10 @@ export function runAsPeerUser<T>(directory: string, work: () => Promise<T>): Pro
 export async function runAsDirectoryOwner<T>(directory: string, work: () => Promise<T>): Promise<T> {
   const owner = process.geteuid?.() === 0 ? statSync(directory, { throwIfNoEntry: false }) : undefined
   if (owner === undefined || owner.uid === 0) return work()
-  // Load the native modules before giving up root's rights. The directory's owner may be unable to read this installation of Instar, for
+  // Load the drivers and the native modules before giving up root's rights. The directory's owner may be unable to read this installation of Instar, for
   // example if it was unpacked in root's home folder.
-  const { preloadXattrAddon } = await import('@instar/node/backup')
+  await Promise.all([import('@instar/node/backup'), ...drivers.map(each => each.load())])
+  const { preloadXattrAddon } = await import('@instar/program/internal')
   preloadXattrAddon()
   const [gid = 0, groups = []] = [process.getegid?.(), process.getgroups?.()]
   process.setgroups?.([owner.gid])

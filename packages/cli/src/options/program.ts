@@ -4,6 +4,7 @@ import { dataPaths } from '@instar/node/control'
 import { InvalidArgumentError, Option } from 'commander'
 import { split } from 'shlex'
 import type { CliCommand } from '../command.js'
+import { drivers } from '../drivers.js'
 import type { Io } from '../io.js'
 import { collectOptionValues, parseDuration } from './values.js'
 
@@ -209,6 +210,7 @@ export async function maybeAdoptFolders(
     throw new InstarError('BadInput', '--copy and --at-version apply to the data folder: add --adopt <dir>.')
   const { adoptFolders } = await import('@instar/node')
   await adoptFolders(dataDirectory, adopt.data && resolve(io.cwd, adopt.data), {
+    drivers,
     version: atVersion ?? 1,
     copies: copy === true,
     volumes: Object.fromEntries(Object.entries(adopt.volumes).map(([name, dir]) => [name, resolve(io.cwd, dir)]))

@@ -2,8 +2,7 @@
 
 import { setTimeout as pause } from 'node:timers/promises'
 import { CallError, isServerErrorStatus, type CallErrorCode } from '@instar/core'
-import { toRoutePattern, type CallHealthMonitor } from '@instar/driver'
-import type { ProgramGate, ProgramLease } from '@instar/program'
+import { type CallHealthMonitor, type ProgramLease, type ProgramGate, toRoutePattern } from '@instar/driver'
 import type { CallOutcome } from '@instar/rpc'
 import type { Logger } from 'pino'
 import { assertRequestInScope } from '../access/scope.js'

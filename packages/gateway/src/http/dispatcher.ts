@@ -1,5 +1,5 @@
 import { CallError } from '@instar/core'
-import type { ProgramLease } from '@instar/program'
+import type { ProgramLease } from '@instar/driver'
 import {
   contractMethodName,
   openSessionMethodName,

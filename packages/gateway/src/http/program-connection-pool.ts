@@ -1,7 +1,7 @@
 import { request, type Agent, type ClientRequest } from 'node:http'
 import { connect, type Socket } from 'node:net'
 import { InFlightMap } from '@instar/core'
-import { isEndedByReset } from '@instar/program/sockets'
+import { isEndedByReset } from '@instar/driver/sockets'
 
 const host = '127.0.0.1'
 /**

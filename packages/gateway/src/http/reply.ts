@@ -1,5 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { resetSocket } from '@instar/program/sockets'
+import { resetSocket } from '@instar/driver/sockets'
 import { findAllowedOrigin } from './access.js'
 import { omitHeaders } from './headers.js'
 import type { BufferedResponse } from './problem.js'

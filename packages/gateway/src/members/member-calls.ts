@@ -18,10 +18,15 @@ import {
   type CalledProgram
 } from '@instar/core'
 import { translateDiskErrors, type DataPaths } from '@instar/disk'
-import type { CallHealthMonitor } from '@instar/driver'
+import {
+  type CallHealthMonitor,
+  hasPrivateNetwork,
+  type MemberListProvider,
+  membersFileName,
+  type ProgramMember
+} from '@instar/driver'
+import { resetSocket } from '@instar/driver/sockets'
 import type { Overlay } from '@instar/network'
-import { hasPrivateNetwork, type MemberListProvider, membersFileName, type ProgramMember } from '@instar/program'
-import { resetSocket } from '@instar/program/sockets'
 import { createTransportPair, Libp2pTransport, tunnelProtocol, type FrameTransport } from '@instar/rpc'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'

@@ -1,6 +1,6 @@
 import { Server, type Socket } from 'node:net'
 import { CallError, messageOf, shortenPeerId } from '@instar/core'
-import { joinSockets, resetSocket } from '@instar/program/sockets'
+import { joinSockets, resetSocket } from '@instar/driver/sockets'
 import { Tunnel, TunnelSocket, type FrameTransport } from '@instar/rpc'
 import { limitConnections } from '../http/connection-limiter.js'
 import type { MemberProtocolHandler } from '../member-connection.js'

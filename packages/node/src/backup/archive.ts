@@ -23,9 +23,10 @@ import { pipeline } from 'node:stream/promises'
 import { createGunzip, createGzip } from 'node:zlib'
 import { InstarError, messageOf, useAndClose } from '@instar/core'
 import { replaceFileAtomically, toDiskError } from '@instar/disk'
-import { isWhiteout, loadExtendedAttributes, makeWhiteout, setExtendedAttributes, setOwner } from '@instar/program'
+import type { FileAttributeAccess } from '@instar/driver'
 import { extract, pack, type Header, type Pack } from 'tar-stream'
 import * as z from 'zod'
+import { createMissingDriverError } from '../plugins.js'
 
 const digestEntryName = 'SHA256'
 /** The name of the PAX record (an extended tar header) that stores an entry's exact metadata. All tar programs ignore a record with this name. */
@@ -45,21 +46,36 @@ const entrySchema = z.strictObject({
 type ArchiveEntry = z.infer<typeof entrySchema>
 
 /** Runs `work` with the permissions of the user who owns a folder. */
-export type RunAsOwner = (work: () => Promise<void>) => Promise<void>
+type RunAsOwner = (work: () => Promise<void>) => Promise<void>
+
+/** A class has only the peer's own files, which have no other owners, extended attributes or whiteouts. */
+const withoutAttributes: FileAttributeAccess = {
+  isWhiteout: () => false,
+  makeWhiteout: () => Promise.reject(createMissingDriverError('The backup holds a program')),
+  loadExtendedAttributes: () => [],
+  setExtendedAttributes: () => undefined,
+  setOwner: () => Promise.resolve()
+}
+
+export interface PackOptions {
+  readonly signal: AbortSignal
+  /** Runs each step that accesses the folder. Default: with the permissions of this process. */
+  readonly asOwner?: RunAsOwner | undefined
+  readonly access?: FileAttributeAccess | undefined
+}
 
 /** Packs a folder into an archive that only its owner can read. The file gets its final name only when it is complete and on disk. */
 export function packBackupArchive(
   folder: string,
   file: string,
-  signal: AbortSignal,
-  asOwner: RunAsOwner = work => work()
+  { signal, asOwner = work => work(), access = withoutAttributes }: PackOptions
 ): Promise<void> {
   return replaceFileAtomically(
     file,
     handle =>
       asOwner(async () => {
         const archive = pack()
-        addFolderEntries(archive, folder).catch((thrown: unknown) => archive.destroy(thrown as Error))
+        addFolderEntries(archive, folder, access).catch((thrown: unknown) => archive.destroy(thrown as Error))
         await pipeline(archive, createGzip({ level: 1 }), chunks => writeFile(handle, chunks), { signal })
       }),
     0o600,
@@ -69,14 +85,14 @@ export function packBackupArchive(
   )
 }
 
-async function addFolderEntries(archive: Pack, folder: string): Promise<void> {
+async function addFolderEntries(archive: Pack, folder: string, access: FileAttributeAccess): Promise<void> {
   const hash = createHash('sha256')
   const firstNames = new Map<number, string>()
   const paths = await readdir(folder, 'latin1')
   for (const path of paths) {
     const source = joinRawPath(folder, path)
     const stats = await lstat(source)
-    const entry = await buildEntry(path, source, stats, firstNames.get(stats.ino))
+    const entry = await buildEntry({ path, source, stats }, firstNames.get(stats.ino), access)
     if (entry.type === 'file' && stats.nlink > 1 && Number.isSafeInteger(stats.ino)) firstNames.set(stats.ino, path)
     if (entry.type === 'directory') for (const name of await readdir(source, 'latin1')) paths.push(`${path}/${name}`)
     const record = JSON.stringify(entry)
@@ -92,17 +108,16 @@ async function addFolderEntries(archive: Pack, folder: string): Promise<void> {
 }
 
 async function buildEntry(
-  path: string,
-  source: Buffer,
-  stats: Stats,
-  firstName: string | undefined
+  { path, source, stats }: { readonly path: string; readonly source: Buffer; readonly stats: Stats },
+  firstName: string | undefined,
+  access: FileAttributeAccess
 ): Promise<ArchiveEntry> {
   const { uid, gid, mtimeMs } = stats
   const plain = { path, target: '', size: 0, mode: stats.mode & 0o7777, uid, gid, mtimeMs, attributes: [] }
   if (stats.isSymbolicLink()) return { ...plain, type: 'symlink', target: await readlink(source, 'latin1') }
-  if (isWhiteout(stats)) return { ...plain, type: 'character-device' }
+  if (access.isWhiteout(stats)) return { ...plain, type: 'character-device' }
   if (firstName !== undefined) return { ...plain, type: 'link', target: firstName }
-  const attributes = [...loadExtendedAttributes(source)]
+  const attributes = [...access.loadExtendedAttributes(source)]
   return stats.isDirectory()
     ? { ...plain, type: 'directory', attributes }
     : { ...plain, type: 'file', size: stats.size, attributes }
@@ -114,7 +129,12 @@ async function buildEntry(
  *
  * @throws InstarError BadInput if the file is truncated, changed or not a backup; DiskFull, AccessDenied
  */
-export async function unpackBackupArchive(file: string, folder: string, opened?: FileHandle): Promise<void> {
+export async function unpackBackupArchive(
+  file: string,
+  folder: string,
+  opened?: FileHandle,
+  access = withoutAttributes
+): Promise<void> {
   const archive = extract()
   const hash = createHash('sha256')
   const extracted = new Map<string, ArchiveEntry>()
@@ -128,7 +148,8 @@ export async function unpackBackupArchive(file: string, folder: string, opened?:
       const record = pax?.[paxRecordName]
       if (record !== undefined) {
         hash.update(record)
-        await extractEntry(folder, entrySchema.parse(JSON.parse(record)), hashChunks(content, hash), extracted)
+        const entry = entrySchema.parse(JSON.parse(record))
+        await extractEntry({ folder, access, extracted }, entry, hashChunks(content, hash))
         content.resume()
       } else if (name === digestEntryName && size === 64) digest = await text(content)
       else throw new Error('Instar has not written it')
@@ -136,20 +157,26 @@ export async function unpackBackupArchive(file: string, folder: string, opened?:
     await reading
     if (digest !== hash.digest('hex')) throw new Error('its checksum does not match')
   } catch (cause) {
+    if (cause instanceof InstarError && access === withoutAttributes) throw cause
     if ((cause as { syscall?: string }).syscall !== undefined) throw toDiskError(folder, cause)
     const problem = cause instanceof z.ZodError ? 'an entry is invalid' : messageOf(cause)
     const message = `${file} is not a complete and unchanged backup (${problem}): use another copy. Nothing was restored.`
     throw new InstarError('BadInput', message, { cause })
   }
   // Set the attributes in reverse order, so that a folder's contents are done before the folder becomes read-only.
-  for (const entry of [...extracted.values()].reverse()) await setAttributes(folder, entry)
+  for (const entry of [...extracted.values()].reverse()) await setAttributes(folder, entry, access)
+}
+
+interface Extraction {
+  readonly folder: string
+  readonly access: FileAttributeAccess
+  readonly extracted: Map<string, ArchiveEntry>
 }
 
 async function extractEntry(
-  folder: string,
+  { folder, access, extracted }: Extraction,
   entry: ArchiveEntry,
-  content: AsyncIterable<Buffer>,
-  extracted: Map<string, ArchiveEntry>
+  content: AsyncIterable<Buffer>
 ): Promise<void> {
   const { path, type, target } = entry
   // A forged archive could reach other files through `..` or a link. So each entry must lie in a folder that the archive has created.
@@ -160,7 +187,7 @@ async function extractEntry(
   if (type === 'directory') await mkdir(at, 0o700)
   else if (type === 'symlink') await symlink(toBytes(target), at)
   else if (type === 'link') await link(joinRawPath(folder, target), at)
-  else if (type === 'character-device') await makeWhiteout(at)
+  else if (type === 'character-device') await access.makeWhiteout(at)
   else await writeSparse(at, content)
   extracted.set(path, entry)
 }
@@ -180,13 +207,14 @@ async function writeSparse(path: Buffer, content: AsyncIterable<Buffer>): Promis
 
 async function setAttributes(
   folder: string,
-  { path, type, mode, uid, gid, mtimeMs, attributes }: ArchiveEntry
+  { path, type, mode, uid, gid, mtimeMs, attributes }: ArchiveEntry,
+  access: FileAttributeAccess
 ): Promise<void> {
   const at = joinRawPath(folder, path)
   if (type === 'link' || type === 'character-device') return
-  await setOwner(at, uid, gid)
+  await access.setOwner(at, uid, gid)
   if (type === 'symlink') return
-  setExtendedAttributes(at, attributes)
+  access.setExtendedAttributes(at, attributes)
   await utimes(at, mtimeMs / 1000, mtimeMs / 1000)
   await chmod(at, mode)
 }

@@ -3,8 +3,8 @@
 // exists, and a restore that was killed can be repeated.
 
 import { existsSync } from 'node:fs'
-import { copyFile, mkdir, readdir, rename, rm, symlink, type FileHandle } from 'node:fs/promises'
-import { basename, join } from 'node:path'
+import { copyFile, mkdir, readdir, rename, rm, type FileHandle } from 'node:fs/promises'
+import { basename, dirname, join } from 'node:path'
 import { formatCount, ignoreErrorCode, ignoreMissingFile, InstarError, useAndClose } from '@instar/core'
 import {
   assertNotRootInUserDirectory,
@@ -14,6 +14,8 @@ import {
   writeFileSynced,
   type DataPaths
 } from '@instar/disk'
+import type { ServiceFiles } from '@instar/driver'
+import { syncChangedEntries } from '@instar/driver/files'
 import {
   assertSupportedDataFormat,
   type DataDirectory,
@@ -23,51 +25,41 @@ import {
   readOrCreateIdentityKey
 } from '@instar/network/store'
 import {
-  assertStateReplaceable,
-  bindingFileOf,
-  ContainerFileOwnership,
-  emptyAdoptedFolder,
-  findFolderBinding,
-  FolderVolumes,
-  restoreDataFolder,
-  syncChangedEntries,
-  type BackedUpFolder
-} from '@instar/program'
-import {
   markRestoredCallsAsPossiblyDelivered,
   readStateMeta,
   resetSubscriptionHistory
 } from '@instar/simulator-runtime/host'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { readStoredOperatorRestrictions } from '../engine/stored-stops.js'
-import { packBackupArchive, unpackBackupArchive, type RunAsOwner } from './archive.js'
+import { assertDriverPresent, type DriverOptions, loadServiceFiles, maybeLoadProgramDriver } from '../plugins.js'
+import { packBackupArchive, type PackOptions, unpackBackupArchive } from './archive.js'
 import { backupMetadataFileName, type BackupMetadata } from './copy-peer.js'
 import { type BackupSettingDifferences, loadJsonObject, mergeRestoredSettings } from './restored-settings.js'
 
 /**
  * Verifies the folder that `copyPeerForBackup` has created, packs it into a backup file, and deletes the folder.
- * @param asOwner runs each step that accesses the folder with the permissions of the folder's owner
- * @throws InstarError StateDamaged, DataDirectoryDamaged
+ * @throws InstarError BadInput if the folder holds a program, and `drivers` cannot handle it; StateDamaged, DataDirectoryDamaged
  */
 export async function writeBackup(
   folder: string,
   file: string,
-  signal: AbortSignal,
-  asOwner: RunAsOwner = work => work()
+  { signal, asOwner = work => work(), drivers }: Omit<PackOptions, 'access'> & DriverOptions
 ): Promise<void> {
   try {
+    const access = (await maybeLoadProgramDriver({ drivers }))?.attributes
     // Check first that the copied databases can be opened. A backup with a damaged database must not replace the last good backup.
     await asOwner(async () => {
+      assertDriverPresent({ drivers }, dataPaths(dirname(folder)))
       await readStateMeta(dataPaths(folder).state)
       await useAndClose(await PeerDatabase.open(dataPaths(folder).store), store => store.readTrust())
     })
-    await packBackupArchive(dataPaths(folder).root, file, signal, asOwner)
+    await packBackupArchive(dataPaths(folder).root, file, { signal, asOwner, access })
   } finally {
     await asOwner(() => removeDirectory(folder))
   }
 }
 
-export interface RestoreBackupInit {
+export interface RestoreBackupInit extends DriverOptions {
   readonly dataDirectory: string
   readonly file: string
   /** An open handle of `file`, if the caller has one. */
@@ -101,18 +93,18 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
   const unpacked = dataPaths(join(paths.root, 'restore.new'))
   await mkdir(paths.root, { recursive: true, mode: 0o700 })
   assertNotRootInUserDirectory(paths.root, paths.identityKey)
+  const files = await loadServiceFiles(init, paths)
   let old = await openExistingPeer(paths)
   try {
     await removeDirectory(unpacked.root)
     await mkdir(unpacked.root, 0o700)
-    await unpackBackupArchive(init.file, unpacked.root, init.opened)
+    await unpackBackupArchive(init.file, unpacked.root, init.opened, (await maybeLoadProgramDriver(init))?.attributes)
     await assertSupportedDataFormat(unpacked.root, init.file)
     const whole = await readBackupMetadata(unpacked, init.file)
     await assertSamePeer(paths, whole, init.file)
     const index = { ...whole, ...(await mergeRestoredSettings(paths, unpacked, whole)) }
-    await new ContainerFileOwnership(paths).open()
-    await assertStateReplaceable(paths.state, index.dataFolder)
-    for (const each of index.volumes ?? []) await assertStateReplaceable(resolveFolderPath(paths, each), each)
+    await files.open()
+    await files.assertReplaceable(index)
     await applyQueuedCallsChoice(unpacked, index, init)
     await resetSubscriptionHistory(unpacked.state)
     if (!(await init.confirm(index))) return { ...index, restored: false }
@@ -126,7 +118,7 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
     // also releases the lock, but the marker file `restoring` now keeps peers from starting.
     await old?.close()
     old = undefined
-    const aside = await replaceFiles(paths, unpacked, index, init.now())
+    const aside = await replaceFiles({ paths, unpacked, files }, index, init.now())
     await rm(paths.restoring)
     await syncPath(paths.root)
     return { ...index, restored: true, aside }
@@ -222,60 +214,26 @@ const replacedPathNames = [
 
 /** Moves the old files aside, and the restored ones into place. Returns the folder with the old files, if there were any. */
 async function replaceFiles(
-  paths: DataPaths,
-  unpacked: DataPaths,
-  { dataFolder, volumes = [], version }: BackupMetadata,
+  { paths, unpacked, files }: { readonly paths: DataPaths; readonly unpacked: DataPaths; readonly files: ServiceFiles },
+  backup: BackupMetadata,
   nowMs: number
 ): Promise<string | undefined> {
   const aside = join(paths.aside, new Date(nowMs).toISOString().replaceAll(':', '-'))
   await mkdir(aside, { recursive: true, mode: 0o700 })
-  const folders = dataFolder === undefined ? volumes : [dataFolder, ...volumes]
-  for (const each of folders) {
-    await emptyAdoptedFolder(resolveFolderPath(paths, each), each, never)
-    // If the folder is on another disk, its replaced files stay on that disk. So add a symbolic link to those files to `aside`, the folder
-    // that holds the other replaced files.
-    const store = findFolderBinding(resolveFolderPath(paths, each))?.store
-    if (store !== undefined) await symlink(store, join(aside, `${each.volume ?? 'data'}.snapshots`))
-  }
-  for (const each of volumes) await replaceVolume(each, paths, unpacked, dataPaths(aside))
   const present = (await readStoredOperatorRestrictions(paths)).journal.findLast(each => each.type === 'running')
-  // Volumes that are declared as `kept` are never copied, so the backup does not contain them. Their folders stay unchanged.
-  await new FolderVolumes(paths, () => ({})).detachAll(present?.version ?? version, {
-    version,
-    space: dataFolder?.space
-  })
-  for (const name of replacedPathNames) {
-    // Copy the configuration files instead of moving them, so that they are never missing. If this restore is killed, the next attempt
-    // needs the current settings.
-    const setAside = /config$/i.test(name) && existsSync(unpacked[name]) ? copyFile : rename
-    await setAside(paths[name], join(aside, basename(paths[name]))).catch(ignoreMissingFile)
-    await rename(unpacked[name], paths[name]).catch(ignoreMissingFile)
+  const replacePeerFiles = async (): Promise<void> => {
+    for (const name of replacedPathNames) {
+      // Copy the configuration files instead of moving them, so that they are never missing. If this restore is killed, the next attempt
+      // needs the current settings.
+      const setAside = /config$/i.test(name) && existsSync(unpacked[name]) ? copyFile : rename
+      await setAside(paths[name], join(aside, basename(paths[name]))).catch(ignoreMissingFile)
+      await rename(unpacked[name], paths[name]).catch(ignoreMissingFile)
+    }
   }
-  for (const each of folders) await restoreDataFolder(resolveFolderPath(paths, each), each, never)
+  const version = present?.version ?? backup.version
+  await files.replace({ backup, unpacked, aside: dataPaths(aside), version, replacePeerFiles })
   for (const path of [aside, paths.aside, paths.root]) await syncPath(path)
   if ((await readdir(aside)).length > 0) return aside
   await removeDirectory(aside)
   return undefined
-}
-
-async function replaceVolume(
-  volume: BackedUpFolder,
-  paths: DataPaths,
-  unpacked: DataPaths,
-  aside: DataPaths
-): Promise<void> {
-  const [present, old] = [resolveFolderPath(paths, volume), resolveFolderPath(aside, volume)]
-  await mkdir(paths.volumes, { recursive: true, mode: 0o700 })
-  if (existsSync(present)) {
-    await mkdir(aside.volumes, { recursive: true, mode: 0o700 })
-    await rename(bindingFileOf(present), bindingFileOf(old)).catch(ignoreMissingFile)
-    await rename(present, old)
-    await syncPath(aside.volumes)
-  }
-  await rename(resolveFolderPath(unpacked, volume), present)
-  await syncPath(paths.volumes)
-}
-
-function resolveFolderPath({ state, volumes }: DataPaths, { volume }: BackedUpFolder): string {
-  return volume === undefined ? state : join(volumes, volume)
 }

@@ -2,35 +2,33 @@
 // folder, because the peer may lack permission to write where the operator wants the file. The peer's own files are crash-consistent: they
 // look as if the peer had been killed. The service's data looks as it does after a clean stop.
 
-import { existsSync } from 'node:fs'
-import { copyFile, mkdir, realpath, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { randomBytes } from 'node:crypto'
-import { isDeepStrictEqual } from 'node:util'
+import { existsSync } from 'node:fs'
 import {
-  classAtVersion,
-  describeSnapshotCoverage,
-  ignoreMissingFile,
-  InstarError,
-  listFolderVolumes,
-  markVolumesExcludedFromCopies,
-  omitUndefined,
-  toIsoTime,
-  type PeerState,
-  type Program
-} from '@instar/core'
+  chmod,
+  constants,
+  copyFile,
+  link,
+  lstat,
+  mkdir,
+  readdir,
+  readlink,
+  realpath,
+  symlink,
+  utimes,
+  writeFile
+} from 'node:fs/promises'
+import { join } from 'node:path'
+import { ignoreMissingFile, toIsoTime, type PeerState } from '@instar/core'
 import { dataPaths, removeDirectory, translateDiskErrors, type DataPaths } from '@instar/disk'
 import { copyDatabase } from '@instar/disk/level'
-import type { Driver } from '@instar/driver'
 import {
-  type BackedUpFolder,
-  beginStateBackup,
-  type ContainerFileOwnership,
-  DirectoryCopy,
-  type FolderVolumes,
-  type ProgramDriver,
-  recordAndResetFileOwners
-} from '@instar/program'
+  type BackedUpFiles,
+  copyStateDatabases,
+  type Driver,
+  type PluggedDriver,
+  type ServiceBackup
+} from '@instar/driver'
 import type { DataDirectory } from '@instar/network/store'
 import { wallMs } from '../clock.js'
 
@@ -38,18 +36,12 @@ import { wallMs } from '../clock.js'
 export const backupMetadataFileName = 'backup.json'
 
 /** The metadata of a backup: its network, peer, version, time and contents. */
-export interface BackupMetadata {
+export interface BackupMetadata extends BackedUpFiles {
   readonly format: 1
   readonly network: string
   readonly peer: string
   readonly version: number
   readonly made: string
-  /** The names of the databases whose rows the backup contains. These are databases that only this peer's program uses. */
-  readonly databases?: readonly string[]
-  readonly dataFolder?: BackedUpFolder
-  readonly volumes?: readonly BackedUpFolder[]
-  /** A text that says which parts of a program's data the backup includes. */
-  readonly coverage?: string
 }
 
 /**
@@ -67,20 +59,14 @@ export interface PeerCopy {
 export interface CopyPeerForBackupInit {
   readonly config: { readonly network: string }
   readonly directory: DataDirectory
-  readonly serviceConfig: { readonly values: Readonly<Record<string, string>> }
   readonly engine: { readonly state: Readonly<PeerState> }
   readonly driver: Pick<Driver, 'whileClosed'>
-  readonly programs: Pick<ProgramDriver, 'backUpDatabases'>
-  readonly volumes: Pick<FolderVolumes, 'roots'>
-  readonly containers: Pick<ContainerFileOwnership, 'mayExist'>
+  readonly programs: Pick<PluggedDriver, 'beginBackup'>
 }
 
 /** Copies all files that a restore needs. Calls are paused only while the last changes are copied. @throws InstarError BadInput, DiskFull, Stopped */
 export async function copyPeerForBackup(init: CopyPeerForBackupInit, signal: AbortSignal): Promise<PeerCopy> {
   const { config, directory, engine, driver } = init
-  const present = () => markVolumesExcludedFromCopies(runningProgram(engine.state), init.serviceConfig.values)
-  const program = present()
-  assertNotReplicated(program)
   const from = directory.paths
   // The copy contains the peer's private key. So keep it out of the scratch folder, which the service's code can read.
   const folder = `backup-${randomBytes(6).toString('hex')}.new`
@@ -88,20 +74,9 @@ export async function copyPeerForBackup(init: CopyPeerForBackupInit, signal: Abo
   const whileClosed = async (work: () => Promise<BackupMetadata>) =>
     engine.state.isWithoutService ? { result: await work(), pauseMs: 0 } : driver.whileClosed(work, signal)
   const copy = async (): Promise<PeerCopy> => {
-    const finishState = await beginStateBackup(from.state, to.state, signal)
-    const roots = init.volumes.roots()
-    const finishVolumes = await beginVolumeBackups(
-      [...listFolderVolumes(program, 'rolled back'), ...roots],
-      from,
-      to,
-      signal
-    )
+    const backup = await init.programs.beginBackup(to, signal)
     const { result: index, pauseMs } = await whileClosed(async (): Promise<BackupMetadata> => {
-      if (!isDeepStrictEqual([present()?.volumes, init.volumes.roots()], [program?.volumes, roots]))
-        throw new InstarError('BadInput', 'A release has changed the volumes during the backup: try again.')
-      const dataFolder = await finishState()
-      const volumes = await finishVolumes()
-      const databases = await init.programs.backUpDatabases(to.databases, signal)
+      const files = await backup.finish()
       await copyDatabase(from.httpKeys, to.httpKeys)
       for (const name of [
         'journal',
@@ -116,16 +91,10 @@ export async function copyPeerForBackup(init: CopyPeerForBackupInit, signal: Abo
         'history'
       ] as const)
         await copyFile(from[name], to[name]).catch(ignoreMissingFile)
-      const coverage = program && describeSnapshotCoverage(program, databases ?? [])
       const about = { network: config.network, peer: engine.state.config.peer, version: engine.state.running }
-      return {
-        format: 1,
-        ...about,
-        made: toIsoTime(wallMs()),
-        ...omitUndefined({ dataFolder, volumes, databases, coverage })
-      }
+      return { format: 1, ...about, made: toIsoTime(wallMs()), ...files }
     })
-    if (init.containers.mayExist) await recordAndResetFileOwners(to)
+    await backup.seal()
     // Copy the trust documents and the code only after the journal has been copied. In a backup they may be newer than the journal, but never older.
     await copyStoreAndAuditLog(directory, to, signal)
     for (const name of ['genesis', 'bundles'] as const) await copyFolder(from[name], to[name], signal)
@@ -142,33 +111,10 @@ export async function copyPeerForBackup(init: CopyPeerForBackupInit, signal: Abo
   })
 }
 
-function runningProgram({ log, lineage, running }: Readonly<PeerState>): Program | undefined {
-  return lineage && classAtVersion(log, lineage, running).upgrade.program
-}
-
-/** Begins to copy a program's volumes that are folders, by calling `beginStateBackup` for each. Returns a function that finishes the copies. */
-async function beginVolumeBackups(names: readonly string[], from: DataPaths, to: DataPaths, signal: AbortSignal) {
-  const begun = new Map<string, () => Promise<BackedUpFolder | undefined>>()
-  for (const name of names)
-    begun.set(name, await beginStateBackup(join(from.volumes, name), join(to.volumes, name), signal))
-  return async (): Promise<BackedUpFolder[]> => {
-    const folders = []
-    for (const [volume, finish] of begun) {
-      const folder = await finish()
-      if (folder === undefined)
-        throw new InstarError('BadInput', `The volume ${volume} is not ready: see \`instar status\`.`)
-      folders.push({ ...folder, volume })
-    }
-    return folders
-  }
-}
-
-function assertNotReplicated(program: Program | undefined): void {
-  if (program?.replicated !== true) return
-  throw new InstarError(
-    'BadInput',
-    "This peer runs a replicated program, and a restored member would forget its votes: use the program's own procedure, such as `etcdctl snapshot save`."
-  )
+/** Begins the backup of a class. Its whole state is in databases, whose copies take hard links, so nothing is copied in advance. */
+export async function beginClassBackup(from: string, to: string): Promise<ServiceBackup> {
+  await mkdir(to, { recursive: true, mode: 0o700 })
+  return { finish: () => copyStateDatabases(from, to).then(() => ({ volumes: [] })), seal: () => Promise.resolve() }
 }
 
 /**
@@ -187,9 +133,28 @@ export async function copyStoreAndAuditLog(
   }
 }
 
+/** Copies a folder of the peer's own files, and keeps its hard links. A bundle that the peer deletes meanwhile is left out. */
 async function copyFolder(from: string, to: string, signal: AbortSignal): Promise<void> {
   if (!existsSync(from)) return
   await removeDirectory(to)
-  await mkdir(to, 0o700)
-  await new DirectoryCopy({ from: await realpath(from), to, signal }).catchUp()
+  const copiesByInode = new Map<bigint, string>()
+  const copy = async (source: string, target: string): Promise<void> => {
+    signal.throwIfAborted()
+    const found = await lstat(source, { bigint: true })
+    const first = found.nlink > 1 ? copiesByInode.get(found.ino) : undefined
+    if (found.isSymbolicLink()) return symlink(await readlink(source), target)
+    if (first !== undefined && existsSync(first)) return link(first, target)
+    if (found.isFile()) {
+      await copyFile(source, target, constants.COPYFILE_FICLONE)
+      copiesByInode.set(found.ino, target)
+    } else if (found.isDirectory()) {
+      await mkdir(target, 0o700)
+      const names = (await readdir(source).catch(ignoreMissingFile)) ?? []
+      for (const name of names) await copy(join(source, name), join(target, name)).catch(ignoreMissingFile)
+      if (!existsSync(source)) return removeDirectory(target)
+      await chmod(target, Number(found.mode) & 0o7777)
+    } else return
+    await utimes(target, found.atime, found.mtime)
+  }
+  await copy(await realpath(from), to)
 }

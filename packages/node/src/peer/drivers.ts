@@ -1,92 +1,86 @@
-// The only module that uses both drivers: the one for classes and the one for programs. A peer runs either a class or a program. The core
-// sends a `HostPlan` that says what to run, and the first such plan selects the driver.
+// A peer runs either a class or a program. The driver for classes is built in, and the one for programs is a plug-in. The core sends a
+// `HostPlan` that says what to run, and the first such plan selects the driver.
 
-import type { HostPlan } from '@instar/core'
-import type { Driver } from '@instar/driver'
+import { createFailureReason, type HostPlan, InstarError } from '@instar/core'
+import type { Driver, DriverContext, PluggedDriver } from '@instar/driver'
 import { RecentQuerySampler, RecentReadSampler } from '@instar/gateway'
-import type { ClassDriver } from '@instar/host'
-import {
-  ContainerFileOwnership,
-  createLiveEnvironment,
-  DatabaseHealthChecker,
-  FolderVolumes,
-  PortAllocator,
-  ProcessHistory,
-  ProgramDriver,
-  ProgramRunner,
-  ProgramWatchdog,
-  type MemberListProvider,
-  type ProgramDriverInit,
-  type ProgramFailureOutput
-} from '@instar/program'
-import { Launcher } from '@instar/sandbox'
+import { beginClassBackup } from '../backup/copy-peer.js'
 import { monoMs, wallMs } from '../clock.js'
-import { listDeclaredConfigNames } from '../operator/settings/operator-values.js'
+import { isPathSetting, loadServiceFiles } from '../plugins.js'
 import type { PeerFoundation } from './foundation.js'
 
-type SharedDriverInit = Pick<ProgramDriverInit, 'tables' | 'scratch' | 'dataProblem' | 'onExit'> & {
-  readonly host: ClassDriver
-  readonly folderOf: (bundle: string) => Promise<string>
-  readonly members: MemberListProvider
+type SharedDriverInit = Pick<
+  DriverContext,
+  'host' | 'tables' | 'scratch' | 'members' | 'folderOf' | 'dataProblem' | 'onExit'
+>
+
+/** Creates the driver for programs, and the combined `driver`, which delegates to the driver of the service that the peer runs. */
+export function createDrivers(foundation: PeerFoundation, shared: SharedDriverInit) {
+  const { config, serviceConfig, directory, log, events, input, sandbox, whyNoSandbox, keys } = foundation
+  const sample = config.replay ? new RecentReadSampler(monoMs) : undefined
+  const programs =
+    foundation.programDriver?.createDriver({
+      ...shared,
+      log,
+      sandbox,
+      whyNoSandbox,
+      input,
+      wallMs,
+      network: config.network,
+      paths: { ...directory.paths, keys },
+      limits: config.programLimits,
+      silenceMs: config.timing.programSilenceMs,
+      state: () => foundation.engine.state,
+      config: () => serviceConfig.values,
+      sample: sample && (() => sample.reads()),
+      onStatusChange: () => events.emit('statusChanged'),
+      onExit: exit => {
+        const { plan, cause, crash } = exit
+        const fault = { className: plan.className, version: plan.object.version, role: 'object', method: '' } as const
+        if (crash !== undefined) events.emit('fault', { ...fault, kind: 'HostCrashed', cause })
+        shared.onExit(exit)
+      }
+    }) ?? createAbsentDriver(foundation, shared.host)
+  return { sample, programs, driver: createDelegatingDriver(shared.host, programs.driver) }
 }
 
-/**
- * Creates the driver for programs, and its helper components. Also creates the combined `driver`, which delegates to the driver for classes
- * or the driver for programs, depending on what the peer runs.
- */
-export function createDrivers(foundation: PeerFoundation, { folderOf, members, ...shared }: SharedDriverInit) {
-  const { config, serviceConfig, directory, log, events, input, sandbox, whyNoSandbox, keys } = foundation
-  const { paths } = directory
-  const launcher = new Launcher({ directory: paths.commands, log, limits: config.programLimits, sandbox, whyNoSandbox })
-  const watchdog = new ProgramWatchdog({
-    silenceMs: config.timing.programSilenceMs,
-    onChange: problem => {
-      if (problem !== undefined) input({ fact: 'programUnready' })
-      events.emit('statusChanged')
-    }
-  })
-  const ports = new PortAllocator(paths.ports)
-  const volumes = new FolderVolumes({ ...paths, keys }, () => serviceConfig.values)
-  const containers = new ContainerFileOwnership(paths)
-  const databaseWatch = new DatabaseHealthChecker(() => serviceConfig.values)
-  /** The last lines of output from the program or migration that failed most recently. */
-  const failed: { output?: ProgramFailureOutput } = {}
-  const environment = createLiveEnvironment(
-    {
-      launcher,
-      folderOf,
-      stateDirectory: paths.state,
-      databases: paths.databases,
-      volumes,
-      databaseWatch,
-      members,
-      containers,
-      declaredNames: () => listDeclaredConfigNames(foundation.engine.state),
-      parts: { ...paths, isMarkedKept: volumes.isMarkedKept },
-      history: new ProcessHistory(paths.processes),
-      onFailed: output => (failed.output = { ...output, at: new Date(wallMs()).toISOString() })
+/** Stands in for the driver for programs. The core plans no program at a peer that does not allow programs, so nothing runs through it. */
+function createAbsentDriver(
+  { options, directory, keys, serviceConfig }: PeerFoundation,
+  classes: Driver
+): PluggedDriver {
+  const done = (): Promise<void> => Promise.resolve()
+  const cause = createFailureReason('programCheck', 'this peer runs no program')
+  const processes = (name?: string): never[] => {
+    if (name === undefined) return []
+    throw new InstarError('BadInput', `This peer runs no program, and so has no process ${name}: leave out that name.`)
+  }
+  return {
+    driver: classes,
+    start: done,
+    awaitFirstStart: done,
+    close: done,
+    gate: { enter: () => undefined, opened: done },
+    bindEndpoints: () => Promise.resolve([]),
+    onEndpoints: () => undefined,
+    check: () => Promise.resolve({ of: 'checkProgram', ok: false, result: 'unknown', cause }),
+    checkDatabases: () => Promise.resolve({ of: 'checkDatabases', ok: true }),
+    processes,
+    markForRestart: name => done().then(() => void processes(name)),
+    exec: () =>
+      Promise.reject(new InstarError('BadInput', 'This peer has no program that takes commands: see `instar status`.')),
+    async assertPathsUsable(set, values) {
+      // The operator may set a program's folders before allowing programs. Load the driver only for such a setting.
+      if (!Object.keys(set).some(isPathSetting)) return
+      const files = await loadServiceFiles(options, { ...directory.paths, keys }, serviceConfig.values)
+      files.assertPathsUsable(set, values)
     },
-    ports
-  )
-  const runner = new ProgramRunner(environment, watchdog)
-  const sample = config.replay ? new RecentReadSampler(monoMs) : undefined
-  const programs = new ProgramDriver({
-    ...shared,
-    runner,
-    log,
-    network: config.network,
-    config: () => serviceConfig.values,
-    sample: sample && (() => sample.reads()),
-    onFirstStart: (version, outcome) => input({ fact: 'firstStartEnded', version, outcome }),
-    onExit: exit => {
-      const { plan, cause, crash } = exit
-      const fault = { className: plan.className, version: plan.object.version, role: 'object', method: '' } as const
-      if (crash !== undefined) events.emit('fault', { ...fault, kind: 'HostCrashed', cause })
-      shared.onExit(exit)
-    }
-  })
-  const driver = createDelegatingDriver(shared.host, programs)
-  return { launcher, watchdog, ports, volumes, containers, databaseWatch, failed, runner, sample, programs, driver }
+    status: () => ({ warnings: [] }),
+    lastFailure: () => undefined,
+    listStateVolumes: () => [],
+    listSetAside: () => [],
+    beginBackup: to => beginClassBackup(directory.paths.state, to.state)
+  }
 }
 
 /**

@@ -1,4 +1,5 @@
 import { type CoreEvent, isAdmitted, type JournalEntry, type Json, omitUndefined } from '@instar/core'
+import type { DriverModule } from '@instar/driver'
 import type { SandboxAvailability } from '@instar/sandbox'
 import { Overlay, RejectionCounter, syncProtocol, type OnlineSigner } from '@instar/network'
 import type { DataDirectory, AuditEntry } from '@instar/network/store'
@@ -19,6 +20,8 @@ export interface PeerComponentsInit extends SandboxAvailability {
   readonly keys: readonly string[]
   readonly options: PeerOptions
   readonly config: PeerConfiguration
+  /** The driver for programs. Undefined if the peer neither allows nor holds a program. */
+  readonly programDriver: DriverModule | undefined
   readonly seed: GenesisSeed | undefined
   readonly directory: DataDirectory
   readonly journal: Journal

@@ -85,7 +85,7 @@ export function createHttpHandlerForMemberCalls(parts: HttpParts, kind: 'http' |
 }
 
 function buildListenerInit(parts: HttpParts, endpoint = mainEndpointName): Omit<HttpListenerInit, 'settings'> {
-  const { config, engine, driver, run, runner, rpc, health, sample, access, log, isProgram } = parts
+  const { config, engine, driver, run, programs, rpc, health, sample, access, log, isProgram } = parts
   const plan = () => (driver.lastServed() ?? engine.state.host).plan
   const isGrpc = (): boolean => plan()?.object.program?.endpoints?.[endpoint]?.kind === 'grpc'
   return {
@@ -103,7 +103,7 @@ function buildListenerInit(parts: HttpParts, endpoint = mainEndpointName): Omit<
       isExpected: () => plan() === undefined || isGrpc(),
       serve: (socket, admission, init) => new GrpcConnection(socket, admission, init)
     },
-    programGate: runner.gate,
+    programGate: programs.gate,
     limits: config.dev?.inspectPort === undefined ? limits : { ...limits, callMs: debugCallTimeoutMs },
     holdMs: config.queue.ageMaxMs,
     served: () => ({

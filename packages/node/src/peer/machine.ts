@@ -3,9 +3,9 @@ import { freemem } from 'node:os'
 import { dirname, join } from 'node:path'
 import { errorCodeOf, type MachineMeasurement, omitUndefined } from '@instar/core'
 import { computeDiskReserveBytes, measureFreeDiskBytes } from '@instar/disk'
+import { snapshotStoreOf } from '@instar/driver/files'
 import type { StateSizeMeter } from '../storage/state-size.js'
 import type { Logger } from 'pino'
-import { snapshotStoreOf } from '@instar/program'
 import { hasInstallationChanged } from '../installation.js'
 
 /** The operating system and processor of this machine, for example `linux-x64`. */

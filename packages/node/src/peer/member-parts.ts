@@ -1,12 +1,11 @@
 import { classAtVersion, invariant, isAdmitted } from '@instar/core'
-import type { CallHealthMonitor } from '@instar/driver'
+import type { CallHealthMonitor, ProgramGate } from '@instar/driver'
 import {
   MemberCallProxy,
   type MemberListWatcher,
   type MemberProtocolHandler,
   type ProxiedEndpointKind
 } from '@instar/gateway'
-import type { ProgramGate } from '@instar/program'
 import { sampleClocks } from '../clock.js'
 import type { PeerFoundation } from './foundation.js'
 

@@ -58,7 +58,7 @@ export function createOperatorComponents(
   parts.sync.setDetailsProvider(() => ({
     name: config.name,
     shared: config.shareOutput
-      ? buildSharedFailureOutput(parts.engine.state, parts.failed.output, parts.exceptions.list())
+      ? buildSharedFailureOutput(parts.engine.state, parts.programs.lastFailure(), parts.exceptions.list())
       : undefined
   }))
   const control = new PeerController({
@@ -82,7 +82,7 @@ export function createOperatorComponents(
 }
 
 function createListeners(parts: PeerFoundation & NetworkComponents & ServiceComponents) {
-  const { config, engine, events, driver, runner, ports, health, run, log } = parts
+  const { config, engine, events, driver, programs, health, run, log } = parts
   const plan = () => (driver.lastServed() ?? engine.state.host).plan
   const isProgram = (): boolean => plan()?.object.program !== undefined
   const whyNoEndpoint = (): string | undefined =>
@@ -94,7 +94,7 @@ function createListeners(parts: PeerFoundation & NetworkComponents & ServiceComp
   const createTcp = (
     settings: TcpSettings,
     endpoint?: string,
-    gate: TcpListenerInit['gate'] = runner.gate
+    gate: TcpListenerInit['gate'] = programs.gate
   ): TcpListener =>
     new TcpListener({
       settings,
@@ -109,7 +109,7 @@ function createListeners(parts: PeerFoundation & NetworkComponents & ServiceComp
   const loadHttp = () => import('./http-parts.js')
   const httpParts = { ...parts, isProgram, whyNoEndpoint }
   const endpoints = new EndpointListeners({
-    ports,
+    bindEndpoints: (program, values, isSecond) => programs.bindEndpoints(program, values, isSecond),
     async listen({ name, kind }, settings) {
       if (kind !== 'tcp') return (await loadHttp()).startEndpointListener(name, settings, httpParts)
       const listener = createTcp(settings, name)
@@ -117,13 +117,13 @@ function createListeners(parts: PeerFoundation & NetworkComponents & ServiceComp
     },
     onChange: () => events.emit('statusChanged')
   })
-  runner.onEndpoints = (program, bound) => endpoints.reconcile(program, bound)
+  programs.onEndpoints((program, bound) => endpoints.reconcile(program, bound))
   const portOf = (name: string | undefined) => endpoints.status()?.find(each => each.name === name)?.port
   parts.connectMembers({
     http: async () => (await loadHttp()).createHttpHandlerForMemberCalls(httpParts, 'http'),
     grpc: async () => (await loadHttp()).createHttpHandlerForMemberCalls(httpParts, 'grpc'),
     tcp: async () => ({
-      serve: name => createTcp({ address: '' }, name, createMemberConnectionGate(parts, runner.gate, portOf)),
+      serve: name => createTcp({ address: '' }, name, createMemberConnectionGate(parts, programs.gate, portOf)),
       refuse: socket => socket.resetAndDestroy()
     })
   })

@@ -1,5 +1,4 @@
 import { mkdir } from 'node:fs/promises'
-import { join } from 'node:path'
 import {
   firstStartWaitReason,
   InstarError,
@@ -19,8 +18,8 @@ import {
   openDataDirectory,
   toPeerStartError
 } from '@instar/network/store'
-import { dataPaths, removeDirectory, symlinkSafeFs } from '@instar/disk'
-import { assertNotOverwrittenByOlderCopy, snapshotStoreOf } from '@instar/program'
+import { dataPaths, removeDirectory } from '@instar/disk'
+import { assertNotOverwrittenByOlderCopy } from '@instar/driver/files'
 import { enableBufferGc, signalWithTimeout, waitAtMost } from '@instar/rpc'
 import type { ClientOf, Contract } from '@instar/simulator-runtime'
 import { toJournalEntries } from '../engine/engine.js'
@@ -29,7 +28,8 @@ import { readGenesisSeed, type GenesisSeed } from '../storage/genesis-seed.js'
 import { Journal } from '../storage/journal.js'
 import { openLog } from '../operator/control/log.js'
 import { listSigningKeyFolders } from '../operator/settings/key-folders.js'
-import { resolvePeerConfig, type PeerOptions } from '../operator/settings/options.js'
+import { assertKnownOptions, resolvePeerConfig, type PeerOptions } from '../operator/settings/options.js'
+import { assertDriverPresent, createMissingDriverError, holdsProgram, maybeLoadProgramDriver } from '../plugins.js'
 import { createOwnServiceStub, type OwnObjectOptions } from './own-object.js'
 import { createPeerComponents, type PeerComponents } from './parts.js'
 import { PeerEventTarget } from './peer-event-target.js'
@@ -65,6 +65,7 @@ const catchUpMsMax = 3000
  * OtherRelease
  */
 export async function createPeer(options: PeerOptions): Promise<Peer> {
+  assertKnownOptions(options)
   enableBufferGc()
   try {
     return await assemblePeer(options)
@@ -75,6 +76,7 @@ export async function createPeer(options: PeerOptions): Promise<Peer> {
 
 /** Checks options as `createPeer` does, but writes nothing. @throws InstarError BadConfig, BadTicket, WrongNetwork, BadInput */
 export async function assertValidPeerOptions(options: PeerOptions): Promise<void> {
+  assertKnownOptions(options)
   await resolvePeerConfig(options, (await readGenesisSeed(options.dataDirectory))?.network)
 }
 
@@ -85,6 +87,7 @@ async function assemblePeer(options: PeerOptions): Promise<Peer> {
   assertNotOverwrittenByOlderCopy(dataPaths(options.dataDirectory).state)
   const seed = await readGenesisSeed(options.dataDirectory)
   const config = await resolvePeerConfig(options, seed?.network)
+  const programDriver = await loadProgramDriverIfNeeded(options, config.allowPrograms)
   const signer = options.onlineKeys === undefined ? undefined : await openOnlineSigner(options.onlineKeys)
   const directory = await openDataDirectory(options.dataDirectory)
   try {
@@ -110,6 +113,7 @@ async function assemblePeer(options: PeerOptions): Promise<Peer> {
         keys,
         options,
         config,
+        programDriver,
         seed,
         directory,
         journal,
@@ -124,6 +128,15 @@ async function assemblePeer(options: PeerOptions): Promise<Peer> {
     await directory.close()
     throw thrown
   }
+}
+
+async function loadProgramDriverIfNeeded(options: PeerOptions, allowsPrograms: boolean) {
+  const paths = dataPaths(options.dataDirectory)
+  if (!allowsPrograms && !holdsProgram(paths)) return undefined
+  assertDriverPresent(options, paths)
+  const driver = await maybeLoadProgramDriver(options)
+  if (driver === undefined) throw createMissingDriverError('This peer allows programs')
+  return driver
 }
 
 /** A peer of the network: a long-running process that supervises one service and keeps it at the network's version. */
@@ -266,17 +279,10 @@ export class Peer extends PeerEventTarget {
     const { network } = config
     // First kill host processes left over from an earlier run, because they may hold the lock on the state.
     await killOrphanedHosts(paths.hosts, isHostCommand, log)
-    await parts.ports.start()
-    await parts.launcher.stopLeftoverProcesses()
-    await parts.containers.open()
+    await parts.programs.start()
     await mkdir(paths.state, { recursive: true, mode: 0o700 })
     await removeDirectory(paths.scratch)
     await mkdir(paths.scratch, { mode: 0o700 })
-    // Rehearsals also leave copies on other disks. Remove those copies too, but ignore errors, because the peer must start even if such a disk fails.
-    await Promise.allSettled([
-      symlinkSafeFs.remove(join(snapshotStoreOf(paths.state), 'scratch')),
-      parts.volumes.discardCopy()
-    ])
     await directory.audit.append({
       event: 'started',
       epoch: directory.bootEpoch,
@@ -493,9 +499,8 @@ export class Peer extends PeerEventTarget {
     await parts.stateRehearsals.stop()
     parts.spentHost.stop()
     await parts.driver.stop()
-    await parts.launcher.killAll()
+    await parts.programs.close()
     await parts.memberCalls.stop()
-    parts.ports.stop()
     await parts.dataWatch.stop()
     await parts.engine.stop()
     await parts.assetReleases.flush()

@@ -9,14 +9,15 @@ import {
   useAndClose
 } from '@instar/core'
 import { dataPaths, pathExists, syncPath, translateDiskErrors } from '@instar/disk'
+import { findFolderBinding } from '@instar/driver/files'
 import { isLoopbackHost } from '@instar/gateway/control'
 import { openDataDirectory } from '@instar/network/store'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
-import { findFolderBinding } from '@instar/program'
 import { toJournalRecord } from '../engine/engine.js'
 import { ServiceConfigFile } from '../operator/settings/config-file.js'
 import { disablePublicAccess } from '../operator/settings/options.js'
 import { readStoredOperatorRestrictions } from '../engine/stored-stops.js'
+import { assertDriverPresent, type DriverOptions } from '../plugins.js'
 import { Journal } from '../storage/journal.js'
 
 export interface PeerResetResult {
@@ -32,7 +33,7 @@ export interface PeerResetResult {
   readonly joinsAsNewcomer: boolean
 }
 
-export interface ResetPeerInit {
+export interface ResetPeerInit extends DriverOptions {
   readonly dataDirectory: string
   readonly now?: () => number
 }
@@ -44,7 +45,9 @@ export interface ResetPeerInit {
  *
  * @throws InstarError BadInput if there is no peer, DataDirectoryInUse, DataDirectoryDamaged, KeyUnsafe, DiskFull, AccessDenied
  */
-export async function resetPeer({ dataDirectory, now = Date.now }: ResetPeerInit): Promise<PeerResetResult> {
+export async function resetPeer(init: ResetPeerInit): Promise<PeerResetResult> {
+  const { dataDirectory, now = Date.now } = init
+  assertDriverPresent(init, dataPaths(dataDirectory))
   const { identityKey } = dataPaths(dataDirectory)
   if (!(await pathExists(identityKey))) {
     throw new InstarError(

@@ -15,14 +15,15 @@ import {
 import { loadStateVersion } from '@instar/driver'
 import { TrustService } from '@instar/network'
 import { openDataDirectory, type DataDirectory } from '@instar/network/store'
-import { assertNotOverwrittenByOlderCopy, assertStateComplete, FolderVolumes } from '@instar/program'
 import { ServiceConfigFile } from '../operator/settings/config-file.js'
 import { readStateMeta, restoreRetainedState } from '@instar/simulator-runtime/host'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { dataPaths } from '@instar/disk'
 import { TableVerifier } from '@instar/disk/level'
+import { assertNotOverwrittenByOlderCopy } from '@instar/driver/files'
 import { toJournalEntries, toJournalRecord } from '../engine/engine.js'
 import { readGenesisSeed } from '../storage/genesis-seed.js'
+import { assertDriverPresent, type DriverOptions, loadServiceFiles } from '../plugins.js'
 import { Journal } from '../storage/journal.js'
 import { toCoreConfig } from './core-config.js'
 import { openLog } from '../operator/control/log.js'
@@ -41,7 +42,7 @@ export interface RestorePreview {
   readonly states: ReadonlyArray<Pick<OldStateBackup, 'version' | 'sinceMs'>>
 }
 
-export interface RestorePeerInit {
+export interface RestorePeerInit extends DriverOptions {
   readonly dataDirectory: string
   /** Restores the newest state of this version. Default: the newest state of all. */
   readonly version?: number | undefined
@@ -64,6 +65,7 @@ export async function restorePeer(
   init: RestorePeerInit
 ): Promise<{ readonly offer: RestorePreview; readonly done: boolean }> {
   const { dataDirectory, version, confirm, now = Date.now } = init
+  assertDriverPresent(init, dataPaths(dataDirectory))
   assertNotOverwrittenByOlderCopy(dataPaths(dataDirectory).state)
   const seed = await readGenesisSeed(dataDirectory)
   const config = await resolvePeerConfig({ dataDirectory }, seed?.network)
@@ -80,7 +82,7 @@ export async function restorePeer(
       if (blocker !== undefined || lineage === undefined)
         throw new InstarError('BadInput', `The state of version ${chosen.version} cannot be restored here: ${blocker}.`)
       const { className, upgrade } = classAtVersion(state.log, lineage, chosen.version)
-      if (upgrade.program !== undefined) await assertComplete(directory, chosen, tables)
+      if (upgrade.program !== undefined) await assertComplete(init, directory, chosen, tables)
       const coverage = omitUndefined({ coverage: upgrade.program && describeSnapshotCoverage(upgrade.program) })
       const offer: RestorePreview = {
         peer,
@@ -148,14 +150,14 @@ async function simulateStart({ peer, config, seed, directory, journal, tables, n
 
 /** Throws if a part of a program's old state is missing. Call it before the journal records the restore. */
 async function assertComplete(
+  options: DriverOptions,
   { paths }: DataDirectory,
   { generation }: OldStateBackup,
   tables: TableVerifier
 ): Promise<void> {
   const kept = (await readStateMeta(paths.state, tables))?.kept?.find(each => each.generation === generation)
   const { values } = await ServiceConfigFile.open(paths.serviceConfig)
-  const { isMarkedKept } = new FolderVolumes(paths, () => values)
-  if (kept !== undefined) assertStateComplete({ ...paths, isMarkedKept }, kept.spaces.object)
+  if (kept !== undefined) (await loadServiceFiles(options, paths, values)).assertStateComplete(kept.spaces.object)
 }
 
 async function listOldStates({ paths }: DataDirectory, tables: TableVerifier): Promise<readonly OldStateBackup[]> {

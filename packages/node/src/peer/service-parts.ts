@@ -20,7 +20,6 @@ import {
 } from '@instar/gateway'
 import { ClassDriver, FullDiskRecovery, HostPidRegistry, type HostProcessStats, MethodFaultLog } from '@instar/host'
 import { StateSizeMeter } from '../storage/state-size.js'
-import { runProgramCheck } from '@instar/program'
 import { BundleExchange, isBundleStillPropagating, listBundleSources } from '@instar/network'
 import { BundleStore } from '@instar/network/store'
 import { readBootId } from '@instar/sandbox'
@@ -83,7 +82,7 @@ function createHostProcessComponents(
   const exchange = createBundleExchange(foundation, trust, { store: bundles, isAdmitted })
   const modulePath = (ref: CodeRef): Promise<string> => bundles.modulePath(ref)
   const stateTables = new StateTableChecker({ directory: paths.state, log, now: monoMs })
-  const volumes = (): string[] => drivers.volumes.partsInUse()
+  const volumes = (): string[] => drivers.programs.listStateVolumes()
   const stateSize = new StateSizeMeter({ directory: paths.state, volumes, log, now: monoMs })
   const scratch = new ScratchFolderManager(paths.scratch)
   const dataWatch: DataFolderMonitor = new DataFolderMonitor({
@@ -359,7 +358,7 @@ function createEffectComponents(
   hostParts: HostProcessComponents
 ) {
   const { directory, log, signal, events, overlay, engine, input } = foundation
-  const { bundles, exchange, stateSize, scratch, runner, driver } = hostParts
+  const { bundles, exchange, stateSize, scratch, programs, driver } = hostParts
   const { paths } = directory
 
   const assetReleases = new WebAssetTracker({
@@ -391,7 +390,7 @@ function createEffectComponents(
     scratch,
     wallMs,
     monoMs,
-    volumes: hostParts.volumes
+    programs
   })
   const machineProblem = (): string | undefined => hostParts.dataWatch.findProblem() ?? findInstallationProblem()
   const stateRehearsals = new StateRehearsalCoordinator({
@@ -421,8 +420,8 @@ function createEffectComponents(
         overlay.dialMorePeers()
     },
     measure: () => measureMachineResources({ directory: paths.state, stateSize, log }),
-    checkProgram: ({ check }) => runProgramCheck(runner, check),
-    checkDatabases: program => hostParts.databaseWatch.check(program),
+    checkProgram: ({ check }) => programs.check(check),
+    checkDatabases: program => programs.checkDatabases(program),
     async probe(probe) {
       const outcome = await driver.probe(probe, signal)
       return outcome.ok || !hostParts.health.exemptIfDiskFault() ? outcome : { ...outcome, code: 'Busy' }

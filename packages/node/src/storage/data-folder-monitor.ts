@@ -5,15 +5,15 @@ import { assertNotRootInUserDirectory, dataPaths, isDiskFull, symlinkSafeFs, tra
 import {
   assertNotOverwrittenByOlderCopy,
   computeFolderIdentity,
-  ContainerFileOwnership,
   dataFolderOf,
   findDataFolderProblem,
   findStamp,
   isFolderUnreadable,
   isStampCurrent,
   writeStamp
-} from '@instar/program'
+} from '@instar/driver/files'
 import type { Logger } from 'pino'
+import { type DriverOptions, loadServiceFiles } from '../plugins.js'
 
 export interface DataFolderMonitorInit {
   readonly stateDirectory: string
@@ -159,13 +159,14 @@ export class DataFolderMonitor {
  */
 export async function acceptMismatchedDataFolder(
   dataDirectory: string,
-  confirm: (folder: string) => Promise<boolean>
+  confirm: (folder: string) => Promise<boolean>,
+  options: DriverOptions = {}
 ): Promise<{ readonly folder: string; readonly restored: boolean }> {
   const { root, state, identityKey } = dataPaths(dataDirectory)
   if (!existsSync(state)) throw new InstarError('BadInput', `${root} holds no peer with a state: name one with --data.`)
   assertNotRootInUserDirectory(root, identityKey)
   assertNotOverwrittenByOlderCopy(state)
-  await new ContainerFileOwnership(dataPaths(root)).open()
+  await (await loadServiceFiles(options, dataPaths(root))).open()
   const folder = dataFolderOf(state)
   if (findDataFolderProblem(state) === undefined)
     throw new InstarError('BadInput', `The peer in ${root} uses its data as it is already: there is nothing to accept.`)

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { measureFolderBytesWithinBudget } from '@instar/disk'
+import { dataFolderOf } from '@instar/driver/files'
 import type { Logger } from 'pino'
-import { dataFolderOf } from '@instar/program'
 
 export interface StateSizeMeterInit {
   readonly directory: string

@@ -10,6 +10,7 @@ import { packBackupArchive, unpackBackupArchive } from '../../src/backup/archive
 import { writeBackup } from '../../src/backup/backup-file.js'
 
 let root: string
+const { signal } = new AbortController()
 const at = (path: string) => join(root, path)
 const oddName = (folder: string) => Buffer.concat([Buffer.from(at(`${folder}/`)), Buffer.of(0xff, 0xfe)])
 const large = Buffer.concat([randomBytes(100_000), Buffer.alloc(200_000)])
@@ -22,7 +23,7 @@ beforeEach(async () => {
   await writeFile(oddName('from'), '')
   await link(at('from/large'), at('from/twin'))
   await symlink(root, at('from/up'))
-  await packBackupArchive(at('from'), at('file'), new AbortController().signal)
+  await packBackupArchive(at('from'), at('file'), { signal })
 })
 afterEach(() => removeDirectory(root))
 
@@ -56,15 +57,13 @@ it.each<[string, (bytes: Buffer) => Buffer]>([
 
 it('keeps the last backup if the next one is interrupted or fails', async () => {
   const before = await readFile(at('file'))
-  await expect(packBackupArchive(at('from'), at('file'), AbortSignal.abort())).rejects.toThrow('abort')
-  await expect(packBackupArchive(at('missing'), at('file'), new AbortController().signal)).rejects.toThrow('ENOENT')
+  await expect(packBackupArchive(at('from'), at('file'), { signal: AbortSignal.abort() })).rejects.toThrow('abort')
+  await expect(packBackupArchive(at('missing'), at('file'), { signal })).rejects.toThrow('ENOENT')
   expect(before.equals(await readFile(at('file')))).toBe(true)
 })
 
 it('leaves one whole file if two backups overlap', async () => {
-  await Promise.all(
-    ['from', 'from/in'].map(name => packBackupArchive(at(name), at('file'), new AbortController().signal))
-  )
+  await Promise.all(['from', 'from/in'].map(name => packBackupArchive(at(name), at('file'), { signal })))
   await expect(unpackBackupArchive(at('file'), at('to'))).resolves.toBeUndefined()
 })
 
@@ -75,6 +74,6 @@ it('keeps the last backup if the store of the peer is damaged', async () => {
   await store.close()
   const log = at('to/store/000003.log')
   await writeFile(log, (await readFile(log)).fill(7, 100, 110))
-  await expect(writeBackup(at('to'), at('file'), new AbortController().signal)).rejects.toThrow('is damaged')
+  await expect(writeBackup(at('to'), at('file'), { signal })).rejects.toThrow('is damaged')
   expect(before.equals(await readFile(at('file')))).toBe(true)
 })

@@ -1,10 +1,12 @@
-import { access, mkdtemp, rm } from 'node:fs/promises'
+import { access, mkdir, mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { encodeTicket } from '@instar/core'
 import { openDataDirectory } from '@instar/network/store'
 import { pino } from 'pino'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import type { PeerOptions } from '../../src/operator/settings/options.js'
+import { configureStoppedOrNewPeer } from '../../src/operator/settings/stopped-peer.js'
 import { createPeer, type Peer } from '../../src/peer/peer.js'
 
 let dataDirectory: string
@@ -14,10 +16,10 @@ beforeEach(async () => {
 afterEach(() => rm(dataDirectory, { recursive: true }))
 
 /** Starts a peer that knows no other peers. `hear` gets its log messages. */
-function newPeer(hear: (message: string) => void): Promise<Peer> {
+function newPeer(hear: (message: string) => void, options: object = {}): Promise<Peer> {
   const log = pino({}, { write: line => hear((JSON.parse(line) as { msg: string }).msg) })
   const ticket = encodeTicket({ network: 'ab'.repeat(32), addresses: [] })
-  return createPeer({ dataDirectory, ticket, listen: ['/ip4/127.0.0.1/tcp/0'], log })
+  return createPeer({ dataDirectory, ticket, listen: ['/ip4/127.0.0.1/tcp/0'], log, ...options })
 }
 
 async function expectGone(peer: Peer): Promise<void> {
@@ -49,4 +51,30 @@ test('a stopped peer closes its connections, deletes its socket, and unlocks its
   expect(peer.addresses()).toHaveLength(1)
   await Promise.all([peer.stop(), peer.stop()])
   await expectGone(peer)
+})
+
+test.each([
+  [{ libp2p: {} }, /^createPeer has no option libp2p: remove it, or use one of dataDirectory, drivers, /],
+  [{ drivers: [() => undefined] }, /^The option drivers must be a list of drivers/],
+  [{ allowPrograms: true }, /^This peer allows programs, but the driver for programs is missing: install /]
+])('createPeer refuses %o, and writes nothing', async (options, message) => {
+  await expect(newPeer(() => {}, options)).rejects.toThrow(message)
+  expect(await readdir(dataDirectory)).toEqual([])
+})
+
+test('without the driver, the data of a program is neither run nor configured', async () => {
+  await mkdir(join(dataDirectory, 'state', 'occupant'), { recursive: true })
+  const message = `${dataDirectory} holds a program, but the driver for programs is missing`
+  await expect(newPeer(() => {})).rejects.toThrow(message)
+  await expect(configureStoppedOrNewPeer(dataDirectory, { set: { A: '1' }, dryRun: true })).rejects.toThrow(message)
+})
+
+test('a driver is loaded only by a peer that needs it', async () => {
+  const load = vi.fn<() => Promise<never>>(() => Promise.reject(new Error('loaded')))
+  const drivers: PeerOptions['drivers'] = [{ kind: 'program', load }]
+  const peer = await newPeer(() => {}, { drivers })
+  await peer.start()
+  await peer.stop()
+  expect(load).not.toHaveBeenCalled()
+  await expect(newPeer(() => {}, { drivers, allowPrograms: true })).rejects.toThrow('loaded')
 })

@@ -81,7 +81,9 @@ it('closes public access, because the logins were part of the state, and names a
   const values = { 'endpoint.a': 'public:1', 'endpoint.b': '0.0.0.0:2', 'endpoint.c': '3' }
   await writeFile(join(dataDirectory, 'service-config.json'), JSON.stringify(values))
   const closed = ['--public', '--http-public', '--tcp-public', 'endpoint.a', 'endpoint.b']
-  expect(await resetPeer({ dataDirectory, now })).toMatchObject({ adopted, closed })
+  await expect(resetPeer({ dataDirectory, now })).rejects.toThrow('the driver for programs is missing')
+  const drivers = [{ kind: 'program', load: () => Promise.reject(new Error('a reset only moves folders')) }] as const
+  expect(await resetPeer({ dataDirectory, drivers, now })).toMatchObject({ adopted, closed })
   expect(JSON.parse(await readFile(config, 'utf8'))).toEqual({ name: 'oslo', http })
   expect(JSON.parse(await readFile(join(dataDirectory, 'service-config.json'), 'utf8'))).toEqual({ 'endpoint.c': '3' })
 })

@@ -13,7 +13,7 @@ import {
   type ProgramPlan
 } from '@instar/core'
 import { isInsideFolder, measureFolderBytesWithinBudget } from '@instar/disk'
-import { dataFolderOf } from '../files/binding.js'
+import { dataFolderOf } from '@instar/driver/files'
 import { computeRootVolumeName } from '../files/roots.js'
 import type { ProgramEnvironment } from '../launch/environment.js'
 import { toPrintableName } from './counter-output.js'

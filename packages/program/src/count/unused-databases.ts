@@ -12,7 +12,7 @@ import {
   type Finding
 } from '@instar/core'
 import { isInsideFolder } from '@instar/disk'
-import { dataFolderOf } from '../files/binding.js'
+import { dataFolderOf } from '@instar/driver/files'
 import type { ProgramJob } from '../launch/environment.js'
 import type { ProgramRunner } from '../processes/program-runner.js'
 import { toPrintableName } from './counter-output.js'

@@ -6,13 +6,20 @@ import { lstat, mkdir, readdir, readlink, realpath, stat } from 'node:fs/promise
 import { dirname, isAbsolute, join, relative, resolve } from 'node:path'
 import { InstarError, messageOf, type HostPlan } from '@instar/core'
 import { fileHelper, isInsideFolder, removeDirectory, syncPath } from '@instar/disk'
+import {
+  bindDataFolder,
+  bindingFileOf,
+  findFolderBinding,
+  findFolderClaim,
+  isServiceEntry,
+  removeStamps,
+  writeFolderClaim
+} from '@instar/driver/files'
 import { findContainerMountConflict, findOpenFileInside } from '@instar/sandbox'
 import { readStateMeta } from '@instar/simulator-runtime/host'
 import { describeUnrestorableEntry } from './attributes.js'
 import { DirectoryCopy } from './copy-directory.js'
-import { findDataFolderOccupant, isServiceEntry, setDataFolderOccupant } from './directories.js'
-import { findFolderClaim, removeStamps, writeFolderClaim } from './stamp.js'
-import { bindDataFolder, bindingFileOf, findFolderBinding } from './binding.js'
+import { findDataFolderOccupant, setDataFolderOccupant } from './directories.js'
 
 const adoptedPrefix = 'adopted.'
 const unfinishedAdoption = 'adopting'

@@ -17,6 +17,15 @@ import {
   measureFolderBytesWithinBudget,
   symlinkSafeFs
 } from '@instar/disk'
+import {
+  dataFolderOf,
+  findFolderBinding,
+  isServiceEntry,
+  joinPathBytes,
+  listServiceEntries,
+  snapshotStoreOf,
+  writeFolderBinding
+} from '@instar/driver/files'
 import { copyFolderPermissions } from './attributes.js'
 import { hasSameFiles } from './compare-folders.js'
 import { DirectoryCopy, type DirectoryCopyInit, type DirectoryCopyResult } from './copy-directory.js'
@@ -24,17 +33,13 @@ import {
   createSnapshotDirectory,
   findDataFolderOccupant,
   findStateFolder,
-  isServiceEntry,
-  joinPathBytes,
   listReservedNames,
-  listServiceEntries,
   maybeRenameEntry,
   recordMoveComplete,
   setDataFolderOccupant,
   snapshotPathOf,
   type DataFolderOccupant
 } from './directories.js'
-import { dataFolderOf, findFolderBinding, snapshotStoreOf, writeFolderBinding } from './binding.js'
 import { isImageRootVolume } from './roots.js'
 import {
   cacheSnapshotFingerprints,

@@ -6,7 +6,7 @@ import { linkSync, lstatSync, renameSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { fileHelper, symlinkSafeFs } from '@instar/disk'
-import { snapshotStoreOf } from './binding.js'
+import { snapshotStoreOf } from '@instar/driver/files'
 import { latin1PathToBuffer, scanDirectoryOnce, toLatin1Path, type ScannedEntry } from './scan-directory.js'
 import { listSetAsideFolders, SnapshotBase } from './snapshot-base.js'
 

@@ -2,19 +2,12 @@
 // state has the directory `files/<name of the state>` in the snapshot store. Directories that the state record `meta` does not mention are
 // deleted.
 
-import { accessSync, constants, existsSync, lstatSync } from 'node:fs'
-import { chmod, lstat, mkdir, readdir } from 'node:fs/promises'
+import { existsSync, lstatSync } from 'node:fs'
+import { chmod, lstat, mkdir } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { errorCodeOf, ignoreMissingFile, InstarError, invariant } from '@instar/core'
-import { fileHelper, symlinkSafeFs } from '@instar/disk'
-import {
-  claimFileName,
-  dataFolderOf,
-  findFolderBinding,
-  findMountPoint,
-  snapshotsFolderName,
-  snapshotStoreOf
-} from './binding.js'
+import { symlinkSafeFs } from '@instar/disk'
+import { dataFolderOf, findFolderBinding, findMountPoint, reservedNames, snapshotStoreOf } from '@instar/driver/files'
 
 const filesFolder = 'files'
 const ownerOnly = 0o700
@@ -38,14 +31,6 @@ export interface DataFolderOccupant {
   readonly move?: string | undefined
 }
 
-/** The entries at the top of an operator's folder that do not belong to the service. They are never copied, moved or deleted. */
-export const reservedNames: readonly string[] = ['lost+found', claimFileName, snapshotsFolderName]
-
-/** Whether an entry at the top of a folder that the operator has chosen belongs to the service, which means that its name is not reserved. */
-export function isServiceEntry(name: string): boolean {
-  return !reservedNames.includes(name)
-}
-
 /**
  * Lists the names in a data folder that do not belong to the service. The peer stores entries of its own only in a folder that the operator
  * has chosen (bound). In any other data folder, the peer's names are not reserved, so the service may use them (R26).
@@ -54,16 +39,6 @@ export function listReservedNames(directory: string): readonly string[] {
   if (findFolderBinding(directory) !== undefined) return reservedNames
   const data = dataFolderOf(directory)
   return existsSync(data) && findMountPoint(data) === data ? ['lost+found'] : []
-}
-
-/** Whether the peer's user lacks the permission to list a folder. */
-export function isFolderUnreadable(path: string | Buffer): boolean {
-  try {
-    accessSync(path, constants.R_OK | constants.X_OK)
-    return false
-  } catch (error) {
-    return errorCodeOf(error) === 'EACCES'
-  }
 }
 
 /**
@@ -153,39 +128,6 @@ export async function requireStateFolder(stateDirectory: string, space: string):
       { detail: { directory: stateDirectory } }
     )
   return path
-}
-
-/**
- * Syncs a directory with everything in it. After that it survives a power loss, and can become the current state.
- *
- * @param sinceMs skips the entries that have not changed since this wall clock time
- * @param reserved the names to skip at the top
- */
-export async function syncChangedEntries(
-  path: string | Buffer,
-  signal: AbortSignal,
-  sinceMs = 0,
-  reserved = reservedNames
-): Promise<void> {
-  if (fileHelper) return fileHelper.call('syncChangedEntries', path, signal, sinceMs, reserved)
-  signal.throwIfAborted()
-  const found = lstatSync(path)
-  // Ignore missing entries. A process of the new version may still be migrating its data, and may delete entries meanwhile.
-  for (const name of found.isDirectory() ? await listServiceEntries(path, reserved) : [])
-    await syncChangedEntries(joinPathBytes(path, name), signal, sinceMs, []).catch(ignoreMissingFile)
-  if ((found.isDirectory() || found.isFile()) && found.ctimeMs >= sinceMs) await symlinkSafeFs.sync(path)
-}
-
-/** Lists the service's entries in a directory. The names are bytes, because they need not be valid UTF-8. */
-export async function listServiceEntries(path: string | Buffer, reserved = reservedNames): Promise<Buffer[]> {
-  return (await symlinkSafeFs.on(path, pinned => readdir(pinned, 'buffer'))).filter(
-    name => !reserved.includes(name.toString())
-  )
-}
-
-/** Returns the path of an entry of a directory. */
-export function joinPathBytes(path: string | Buffer, name: Buffer): Buffer {
-  return Buffer.concat([Buffer.from(path), Buffer.from('/'), name])
 }
 
 /** Renames an entry. Returns false if the target is on another file system. */

@@ -24,18 +24,21 @@ import {
   type Program
 } from '@instar/core'
 import { isInsideFolder, scratchSuffix, symlinkSafeFs, type DataPaths } from '@instar/disk'
-import { findContainerMountConflict, isSubordinateId } from '@instar/sandbox'
-import type { ConfigValues } from '@instar/simulator-runtime'
-import { listSetAsideData, type SetAsideData } from '@instar/simulator-runtime/host'
-import { setFilesAsideDeduplicated } from './aside.js'
+import type { ProgramImageFields } from '@instar/driver'
 import {
   bindDataFolder,
   dataFolderOf,
   findFolderBinding,
   findMountPoint,
+  isFolderUnreadable,
+  isServiceEntry,
   listBoundFolders,
   snapshotStoreOf
-} from './binding.js'
+} from '@instar/driver/files'
+import { findContainerMountConflict, isSubordinateId } from '@instar/sandbox'
+import type { ConfigValues } from '@instar/simulator-runtime'
+import { listSetAsideData, type SetAsideData } from '@instar/simulator-runtime/host'
+import { setFilesAsideDeduplicated } from './aside.js'
 import {
   discardPendingSnapshot,
   isStateInDataFolder,
@@ -49,8 +52,6 @@ import {
 import {
   findDataFolderOccupant,
   findNextState,
-  isFolderUnreadable,
-  isServiceEntry,
   setDataFolderOccupant,
   snapshotPathOf,
   statePartListPathOf
@@ -60,8 +61,7 @@ import {
   areRootVolumesOfSameProcess,
   isImageRootVolume,
   listFilesWrittenToRootVolume,
-  listRootVolumeNames,
-  type ProgramImageFields
+  listRootVolumeNames
 } from './roots.js'
 import type { OpenInodeLookup } from './scan-directory.js'
 import { deleteSnapshot } from './snapshot-base.js'

@@ -17,8 +17,9 @@ import { constants, copyFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { imageTreePath, iterateImageEntries, type ImageEntry } from '@instar/core'
 import { fileHelper, replaceFileAtomically, symlinkSafeFs, syncFolderTree } from '@instar/disk'
+import { listServiceEntries } from '@instar/driver/files'
 import { moveEntriesByRename } from './data-folder.js'
-import { listReservedNames, listServiceEntries } from './directories.js'
+import { listReservedNames } from './directories.js'
 import type { FileOwner } from './owners.js'
 
 /** A volume that is mounted at one path of a container. */

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { listProgramProcesses, type ProgramPlan } from '@instar/core'
 import { isInsideFolder, type DataPaths } from '@instar/disk'
-import { dataFolderOf } from './binding.js'
+import { dataFolderOf } from '@instar/driver/files'
 import type { FolderVolumes } from './folder-volumes.js'
 
 /** A program, together with the folders and volumes on which it runs. */

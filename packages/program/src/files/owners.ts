@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { errorCodeOf } from '@instar/core'
 import { fileHelper, isInsideFolder, symlinkSafeFs, syncFolderTree, type DataPaths } from '@instar/disk'
+import { dataFolderOf, isFolderUnreadable, reservedNames, snapshotStoreOf } from '@instar/driver/files'
 import { containerIdMax, isSubordinateId, type IdMap } from '@instar/sandbox'
 import { assertFolderUnused } from './adopted.js'
 import {
@@ -15,8 +16,7 @@ import {
   setExtendedAttributes,
   setOwner
 } from './attributes.js'
-import { dataFolderOf, snapshotStoreOf } from './binding.js'
-import { findStateFolder, isFolderUnreadable, reservedNames } from './directories.js'
+import { findStateFolder } from './directories.js'
 import { latin1PathToBuffer } from './scan-directory.js'
 
 /** The user id and group id that own a file. */

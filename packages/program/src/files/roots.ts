@@ -9,14 +9,9 @@ import { lstatSync, type Stats } from 'node:fs'
 import { readdir, rename } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
-import type { ProcessPlan, ProgramPlan } from '@instar/core'
+import type { ProcessPlan } from '@instar/core'
 import { fileHelper, symlinkSafeFs } from '@instar/disk'
-
-/** The fields of a program, or of its plan, that name container images. */
-export type ProgramImageFields = Pick<ProgramPlan, 'name'> &
-  ProcessImageFields & { readonly processes?: Readonly<Record<string, ProcessImageFields>> | undefined }
-
-type ProcessImageFields = Pick<ProcessPlan, 'image'> & { readonly bundle?: string }
+import type { ProcessImageFields, ProgramImageFields } from '@instar/driver'
 
 /**
  * Whether a volume is the root file system of an image. The name of such a volume begins with an underscore, while the name of a declared

@@ -18,8 +18,8 @@ import { lstatSync, readdirSync, readlinkSync, statSync, type Stats } from 'node
 import { statfs } from 'node:fs/promises'
 import { errorCodeOf, InstarError } from '@instar/core'
 import { symlinkSafeFs } from '@instar/disk'
+import { reservedNames } from '@instar/driver/files'
 import { describeUnrestorableEntry, loadExtendedAttributes } from './attributes.js'
-import { reservedNames } from './directories.js'
 import { isWhiteout } from './roots.js'
 
 /** Returns the inode numbers of all files that the service has open or mapped for writing, or undefined if they are unknown. */

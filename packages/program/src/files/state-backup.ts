@@ -7,29 +7,19 @@ import { mkdir, realpath, rename } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { InstarError, messageOf } from '@instar/core'
 import { removeDirectory, resolveRealPath, symlinkSafeFs } from '@instar/disk'
-import { copyDatabase } from '@instar/disk/level'
+import { type BackedUpFolder, copyStateDatabases } from '@instar/driver'
+import {
+  bindDataFolder,
+  dataFolderOf,
+  findFolderBinding,
+  findFolderClaim,
+  isServiceEntry,
+  snapshotStoreOf
+} from '@instar/driver/files'
 import { DirectoryCopy } from './copy-directory.js'
 import { moveStateIntoDataFolder } from './data-folder.js'
-import {
-  findDataFolderOccupant,
-  isServiceEntry,
-  listReservedNames,
-  snapshotPathOf,
-  statePartListsFolder
-} from './directories.js'
-import { findFolderClaim } from './stamp.js'
-import { checkpointsFolderName, writeStateMarkerFile } from '@instar/simulator-runtime/host'
+import { findDataFolderOccupant, listReservedNames, snapshotPathOf, statePartListsFolder } from './directories.js'
 import { assertFolderUnused, assertNoOpenFiles, claimFolder } from './adopted.js'
-import { bindDataFolder, dataFolderOf, findFolderBinding, snapshotStoreOf } from './binding.js'
-
-/** Describes the data folder or a folder volume at the time of a backup. `space` is the name of the state that was in the folder. */
-export interface BackedUpFolder {
-  readonly path: string
-  readonly isAdopted: boolean
-  readonly space: string
-  /** The name of the volume. Absent for the data folder. */
-  readonly volume?: string
-}
 
 /**
  * Copies most of a state directory, or of a volume's directory, while the service runs. The returned function copies the rest. Call it only
@@ -56,13 +46,8 @@ export async function beginStateBackup(
     await mkdir(each.to, { recursive: true, mode: 0o700 })
     if (existsSync(each.from)) await each.copy.catchUp()
   }
-  await writeStateMarkerFile(to)
   return async () => {
-    await copyDatabase(from, to)
-    for (const name of symlinkSafeFs.list(join(from, checkpointsFolderName))) {
-      const path = join(checkpointsFolderName, name)
-      await symlinkSafeFs.on(join(from, path), pinned => copyDatabase(pinned.toString(), join(to, path)))
-    }
+    await copyStateDatabases(from, to)
     for (const each of copies) if (existsSync(each.from)) await each.copy.finish()
     const occupant = findDataFolderOccupant(from)
     if (occupant === undefined) return undefined

@@ -15,6 +15,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { errorCodeOf, invariant } from '@instar/core'
 import { symlinkSafeFs, syncFolderTree } from '@instar/disk'
+import { dataFolderOf, snapshotStoreOf } from '@instar/driver/files'
 import pLimit from 'p-limit'
 import {
   copyFileAttributes,
@@ -23,7 +24,6 @@ import {
   setFolderAttributes,
   type FolderAttributes
 } from './attributes.js'
-import { dataFolderOf, snapshotStoreOf } from './binding.js'
 import { DirectoryCopy } from './copy-directory.js'
 import { assertDiskSpaceForCopy, copyFileContents } from './copy-file.js'
 import {

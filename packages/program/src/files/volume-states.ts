@@ -5,7 +5,7 @@ import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { symlinkSafeFs } from '@instar/disk'
-import { snapshotStoreOf } from './binding.js'
+import { snapshotStoreOf } from '@instar/driver/files'
 import { isStateInDataFolder } from './data-folder.js'
 import {
   findDataFolderOccupant,

@@ -7,9 +7,9 @@ import {
   type ProcessPlan,
   type ProgramPlan
 } from '@instar/core'
+import type { BoundEndpoint } from '@instar/driver'
 import type { LaunchCommand } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import type { BoundEndpoint } from '../network/ports.js'
 
 interface CommandLineValues {
   readonly process: ProcessPlan

@@ -8,23 +8,12 @@ import type { ContainerFileOwnership } from '../files/containers.js'
 import type { FolderVolumes } from '../files/folder-volumes.js'
 import type { StatePartPaths } from '../files/state-parts.js'
 import type { DatabaseHealthChecker } from '../network/database-watch.js'
-import type { MemberListProvider, ProgramMemberList } from '../network/member-view.js'
-import { PortAllocator, type BoundEndpoint } from '../network/ports.js'
+import type { ProgramMemberList } from '../network/member-view.js'
+import { PortAllocator } from '../network/ports.js'
 import type { DatabaseCopy } from '../network/program-network.js'
 import type { ProcessSpecsInit } from '../supervisor/process-specs.js'
+import type { BoundEndpoint, MemberListProvider, ProgramFailureOutput } from '@instar/driver'
 import type { ProcessHistory } from './process-history.js'
-
-/** The last lines of output of a program or migration that failed. */
-export interface ProgramFailureOutput {
-  readonly version: number
-  readonly source: 'program' | 'migration'
-  /** The process that has failed, if the program has several. */
-  readonly process?: string
-  readonly rehearsal: boolean
-  /** The time of the failure, in ISO 8601. */
-  readonly at: string
-  readonly lines: string[]
-}
 
 /** The components and folders of a peer that are needed to run its program. */
 interface PeerDependencies {

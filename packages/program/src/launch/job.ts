@@ -7,11 +7,11 @@ import {
   listProgramProcesses,
   omitUndefined
 } from '@instar/core'
+import type { ProgramFailureOutput } from '@instar/driver'
+import { dataFolderOf, syncChangedEntries } from '@instar/driver/files'
 import type { ProcessExit, RunningCommand } from '@instar/sandbox'
 import { toStateBuildError, toStateDatabaseError } from '@instar/simulator-runtime/host'
-import { dataFolderOf } from '../files/binding.js'
-import { syncChangedEntries } from '../files/directories.js'
-import type { ProgramEnvironment, ProgramFailureOutput, ProgramJob } from './environment.js'
+import type { ProgramEnvironment, ProgramJob } from './environment.js'
 
 /** Returns the name of a job's process for use in messages, or undefined if the program has only one process. */
 export function findProcessLabel({ program, process }: ProgramJob): string | undefined {

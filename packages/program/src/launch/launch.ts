@@ -9,9 +9,9 @@ import {
   listRequiredConfigNames,
   omitUndefined
 } from '@instar/core'
+import { hasPrivateNetwork } from '@instar/driver'
 import { createRedactor, type LaunchCommand, type RunningCommand, type SandboxAccess } from '@instar/sandbox'
 import { buildMemberView } from '../network/member-view.js'
-import { hasPrivateNetwork } from '../network/ports.js'
 import {
   assertAddressesAndDevicesUsable,
   buildEtcNetworkFiles,

@@ -9,8 +9,8 @@ import {
   type DatabaseCheckOutcome,
   type Program
 } from '@instar/core'
+import type { HostAndPort } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import type { HostAndPort } from './ports.js'
 
 type DeclaredVolumes = Pick<Program, 'volumes'>
 

@@ -12,7 +12,7 @@
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
-import { createServer, isIPv6 } from 'node:net'
+import { createServer } from 'node:net'
 import {
   endpointsOf,
   errorCodeOf,
@@ -20,34 +20,20 @@ import {
   ignoreMissingFile,
   InstarError,
   isDirectEndpoint,
-  messageOf,
-  type Endpoint,
-  type Program
+  messageOf
 } from '@instar/core'
 import { replaceFileAtomically, translateDiskErrors } from '@instar/disk'
+import {
+  type BoundEndpoint,
+  findBindError,
+  hasPrivateNetwork,
+  type ProgramNetworkFields,
+  resolveEndpointSettings
+} from '@instar/driver'
 import { isListeningAtAllAddresses, readProc } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import pLimit from 'p-limit'
 import * as z from 'zod'
-import { listRootVolumeNames, type ProgramImageFields } from '../files/roots.js'
-import { type EndpointBinding, resolveEndpointSettings } from './endpoint-binding.js'
-
-/** An IP address or a host name, and a port. */
-export interface HostAndPort {
-  readonly host: string
-  readonly port: number
-}
-
-/** An endpoint with its assigned address at this peer. On the machine, the program is reachable at `host` and `port`. */
-export interface BoundEndpoint extends Endpoint {
-  /** Where the program listens in its private network. */
-  readonly inside?: HostAndPort | undefined
-  readonly host: string
-  readonly port: number
-  readonly binding?: EndpointBinding | undefined
-  /** Set if `port` is the endpoint's secondary port, which exists so that two overlapping releases can listen at once. */
-  readonly isSecond?: true
-}
 
 /** The address at which a program listens by default. The operator can choose another one for an endpoint that callers reach directly. */
 export const loopback = '127.0.0.1'
@@ -60,24 +46,9 @@ const claimPortOffset = 16_384
 const standardEphemeralRange = '49152 65535'
 const fileSchema = z.record(z.string(), z.int().min(1).max(65_535))
 
-type ProgramNetworkFields = ProgramImageFields & Pick<Program, 'endpoints' | 'privateNetwork'>
-
-/** Whether the processes of a program run in their own network namespace. */
-export function hasPrivateNetwork(program: ProgramNetworkFields): boolean {
-  return program.privateNetwork === true || listRootVolumeNames(program).length > 0
-}
-
 /** Returns the port on which the program itself listens. In a private network, it can differ from the machine's port. */
 export function innerPortOf({ inside, port }: BoundEndpoint): number {
   return inside?.port ?? port
-}
-
-/**
- * Whether these endpoints use their secondary ports. Each endpoint can have two ports, so that an old and a new release can listen at once.
- * Successive releases alternate between them.
- */
-export function usesSecondaryPorts(endpoints: readonly BoundEndpoint[]): boolean {
-  return endpoints.some(each => each.isSecond)
 }
 
 /** Assigns a port to each endpoint of a peer's programs, and reserves the ports that it has chosen. */
@@ -163,7 +134,9 @@ export class PortAllocator {
     for (const port of listCandidatePorts(this.#now())) {
       // Reserve the port before testing it. Even a brief test bind of another peer's port could make that peer's program fail.
       if (used.has(port) || !(await this.#claim(port))) continue
-      const bindError = (await tryBindTcp(loopback, port)) ?? (await tryBindUdp(loopback, port))
+      const address = { host: loopback, port }
+      const bindError =
+        (await findBindError({ ...address, kind: 'tcp' })) ?? (await findBindError({ ...address, kind: 'udp' }))
       try {
         if (bindError === undefined) await this.#store(new Map(this.#chosen).set(key, port))
       } finally {
@@ -226,24 +199,6 @@ export async function listExposedPortWarnings(endpoints: readonly BoundEndpoint[
       )
   }
   return warnings
-}
-
-/** Returns the error that a server would get at this address, or undefined if the address is free. */
-export function findBindError({ kind, host, port }: Pick<BoundEndpoint, 'kind' | 'host' | 'port'>): Promise<unknown> {
-  return kind === 'udp' ? tryBindUdp(host, port) : tryBindTcp(host, port)
-}
-
-function tryBindTcp(host: string, port: number): Promise<unknown> {
-  const server = createServer(socket => socket.destroy())
-  return new Promise(resolve => server.on('error', resolve).listen(port, host, () => server.close(resolve)))
-}
-
-function tryBindUdp(host: string, port: number): Promise<unknown> {
-  const socket = createSocket(isIPv6(host) ? 'udp6' : 'udp4')
-  return new Promise(resolve => {
-    const end = (error?: Error): void => void socket.close(() => resolve(error))
-    socket.on('error', end).bind(port, host, end)
-  })
 }
 
 /** Returns the ports to try, in order. Ports outside this machine's ephemeral range come first, even if they lie outside the peer's usual range. */

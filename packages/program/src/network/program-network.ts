@@ -26,12 +26,14 @@ import {
   type ProcessPlan,
   type ProgramPlan
 } from '@instar/core'
+import { type BoundEndpoint, hasPrivateNetwork } from '@instar/driver'
+import { relayConnections } from '@instar/driver/sockets'
 import type { ForwardedPort, Launcher, OverlayLayers, RunningCommand, SharedNamespaces } from '@instar/sandbox'
 import type { ContainerFileOwnership } from '../files/containers.js'
 import type { FolderVolumes } from '../files/folder-volumes.js'
 import { computeRootVolumeName } from '../files/roots.js'
 import { enableFileHelper } from '../helper/file-helper.js'
-import { hasPrivateNetwork, innerPortOf, loopback, type BoundEndpoint } from './ports.js'
+import { innerPortOf, loopback } from './ports.js'
 import {
   forwardFromNamespace,
   loadMachineHosts,
@@ -40,7 +42,6 @@ import {
   relayDatagrams,
   type PortForwardsInit
 } from './relays.js'
-import { relayConnections } from './sockets.js'
 import {
   bridgeGatewayAddress,
   isInternalContainer,

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { readyCheckTimeoutMs } from '@instar/core'
+import type { ProgramGate } from '@instar/driver'
 import type { ProgramJob } from '../launch/environment.js'
-import type { ProgramGate } from '../network/program-gate.js'
 import type { ProgramProcesses } from './program-processes.js'
 import type { ReadinessFailure } from './readiness.js'
 

@@ -17,12 +17,13 @@ import {
   readyCheckTimeoutMs,
   type ProcessPlan
 } from '@instar/core'
+import type { BoundEndpoint } from '@instar/driver'
 import { describeProcessExit, type ProcessExit, type RunningCommand, type TerminalSize } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'
 import { findProcessLabel, reportFailureOutput } from '../launch/job.js'
 import { launchProgramCommand } from '../launch/launch.js'
 import { serializeProcessConfig } from '../launch/operator-settings.js'
-import { assertPortsFree, innerPortOf, type BoundEndpoint } from '../network/ports.js'
+import { assertPortsFree, innerPortOf } from '../network/ports.js'
 import { openProgramNetwork, type ProgramNetwork } from '../network/program-network.js'
 import { buildProcessSpecs, type ProcessObservation, type ProcessSpec } from '../supervisor/process-specs.js'
 import { findFailedProcess, isInFirstStart, isStartingOrStopping } from '../supervisor/queries.js'

@@ -13,7 +13,7 @@ import {
   type ObjectPlan,
   type ProgramPlan
 } from '@instar/core'
-import type { ServiceExit } from '@instar/driver'
+import { type BoundEndpoint, ProgramGate, type ServiceExit, usesSecondaryPorts } from '@instar/driver'
 import { toStateDatabaseError } from '@instar/simulator-runtime/host'
 import { ProgramDatabases } from '../databases/databases.js'
 import {
@@ -27,8 +27,7 @@ import { selectDeclaredConfig } from '../launch/command-line.js'
 import type { ProgramEnvironment, ProgramJob } from '../launch/environment.js'
 import { findProcessLabel, prepareVolumes, withTransformTimeout } from '../launch/job.js'
 import { assertLaunchable } from '../launch/launch.js'
-import { assertPortsFree, usesSecondaryPorts, type BoundEndpoint } from '../network/ports.js'
-import { ProgramGate } from '../network/program-gate.js'
+import { assertPortsFree } from '../network/ports.js'
 import { assertPrivateNetworkAvailable } from '../network/program-network.js'
 import { canServeRequests, decideRestartScope, hasRunningProcess } from '../supervisor/queries.js'
 import { DrainingRelease, type ReleaseDrainOptions } from './leaving-release.js'

@@ -15,9 +15,10 @@ import {
   unlessAborted,
   type ProgramPlan
 } from '@instar/core'
+import type { BoundEndpoint } from '@instar/driver'
 import { describeProcessExit, type RunningCommand } from '@instar/sandbox'
 import { requestGrpcHealth } from '@instar/simulator-runtime/host'
-import { innerPortOf, loopback, type BoundEndpoint } from '../network/ports.js'
+import { innerPortOf, loopback } from '../network/ports.js'
 
 interface CheckedEndpoint extends BoundEndpoint {
   /** Connects to the port if it lies in a private network. */

@@ -6,10 +6,10 @@ import { existsSync, realpathSync } from 'node:fs'
 import { opendir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { messageOf, type ProgramPlan } from '@instar/core'
+import { listOperatorMounts } from '@instar/driver'
 import { extractIsolationFailureMessage, systemPath } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'
 import { awaitCommandExit } from '../launch/job.js'
-import { listOperatorMounts } from '../launch/operator-settings.js'
 
 /** How likely it is that a release failed in a rehearsal because it needs one of the machine's sockets or named pipes. */
 export type MissingSocketLikelihood = 'likely' | 'possible' | 'none'

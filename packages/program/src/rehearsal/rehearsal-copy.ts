@@ -5,6 +5,7 @@ import { type ScratchFolderManager, symlinkSafeFs } from '@instar/disk'
 import {
   isUpgradeAtFault,
   RehearsalNotRunError,
+  type RunWithIsolatedHost,
   type SampledRead,
   type ServedHostPlan,
   type StateRehearsalRequest
@@ -22,7 +23,6 @@ import { findIsolationBlocker, listPathsSharedWithLiveProcesses } from './live-p
 import type { OutputSuppressingLauncher } from './muting-launcher.js'
 import { createRehearsalEnvironment, toRehearsalHomePath } from './rehearsal-environment.js'
 import { copyFilesForRehearsal } from './rehearsal-files.js'
-import type { RunWithIsolatedHost } from './replay-target.js'
 
 /** The inputs for rehearsing the upgrade of a program. */
 export interface ProgramRehearsalInit extends StateRehearsalRequest {

@@ -7,8 +7,8 @@ import { join } from 'node:path'
 import { listPlanPrograms } from '@instar/core'
 import { measureFolderBytes, symlinkSafeFs } from '@instar/disk'
 import type { ServedHostPlan, StateRehearsalRequest } from '@instar/driver'
+import { dataFolderOf } from '@instar/driver/files'
 import type { OverlayLayers } from '@instar/sandbox'
-import { dataFolderOf } from '../files/binding.js'
 import { DirectoryCopy, type DirectoryCopyResult } from '../files/copy-directory.js'
 import {
   createOverlayUpperFolder,

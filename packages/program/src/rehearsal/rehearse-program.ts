@@ -32,9 +32,9 @@ import {
   type StateRehearsalReport,
   type StateRehearsalResult
 } from '@instar/driver'
+import { dataFolderOf, findFolderBinding, snapshotStoreOf } from '@instar/driver/files'
 import { createRedactor, type OverlayLayers } from '@instar/sandbox'
 import { toRollbackRehearsalError } from '@instar/simulator-runtime/host'
-import { dataFolderOf, findFolderBinding, snapshotStoreOf } from '../files/binding.js'
 import { countFolderDifferences } from '../files/compare-folders.js'
 import { discardPendingSnapshot } from '../files/data-folder.js'
 import { snapshotPathOf } from '../files/directories.js'

@@ -3,24 +3,12 @@
 
 import { createConnection } from 'node:net'
 import { InstarError, invariant, messageOf, type HostPlan } from '@instar/core'
-import type { IsolatedHost, ReplayTarget, SampledRead } from '@instar/driver'
+import type { ReplayTarget, RunWithIsolatedHost, SampledRead } from '@instar/driver'
 import { startCpuMeter, type SharedNamespaces } from '@instar/sandbox'
 import { loopback } from '../network/ports.js'
 import { forwardFromNamespace } from '../network/relays.js'
 import { withProgramPort, type ProgramRunner } from '../processes/program-runner.js'
 import type { OutputSuppressingLauncher } from './muting-launcher.js'
-
-/**
- * Loads the code of a plan in an isolated host process, runs `work`, and stops that process. If `isMuted` is set, the output and the errors
- * of that process are suppressed.
- */
-export type RunWithIsolatedHost = <T>(
-  plan: HostPlan,
-  signal: AbortSignal,
-  work: (code: IsolatedHost) => T | Promise<T>,
-  isMuted?: boolean,
-  network?: SharedNamespaces
-) => Promise<T>
 
 interface ReplayTargetInit {
   readonly visit: RunWithIsolatedHost

@@ -19,17 +19,17 @@ import {
   type StateMeta
 } from '@instar/core'
 import { computeDiskReserveBytes, measureFreeDiskBytes } from '@instar/disk'
+import { listOperatorMounts } from '@instar/driver'
+import { snapshotStoreOf } from '@instar/driver/files'
 import {
   collectReferencedKeySpaces,
   listStatesToSetAside,
   markStatesWithUniqueWrites
 } from '@instar/simulator-runtime/host'
 import { assertDiskSpaceForUpgradeRetry } from '../files/aside.js'
-import { snapshotStoreOf } from '../files/binding.js'
 import type { StateMoveRequest } from '../files/data-folder.js'
 import type { ProgramEnvironment, ProgramJob } from '../launch/environment.js'
 import { listStateAndVolumeDirectories } from '../launch/job.js'
-import { listOperatorMounts } from '../launch/operator-settings.js'
 
 interface JobAccess extends Pick<ProgramJob, 'program' | 'values'> {
   readonly launcher: Pick<ProgramJob['launcher'], 'sandbox'>

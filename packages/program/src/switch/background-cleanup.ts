@@ -1,11 +1,11 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { StateMeta } from '@instar/core'
+import type { ProgramGate } from '@instar/driver'
 import type { Logger } from 'pino'
 import { listFileOwnershipWarnings } from '../files/foreign-owners.js'
 import type { ProgramJob } from '../launch/environment.js'
 import { describeUnenforcedLimits } from '../launch/limit-warnings.js'
 import { listExposedPortWarnings } from '../network/ports.js'
-import type { ProgramGate } from '../network/program-gate.js'
 import { deleteUnusedStateFiles } from './old-states.js'
 
 /** The longest time that the cleanup waits for running requests to finish before it deletes unused files. */

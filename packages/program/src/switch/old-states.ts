@@ -3,6 +3,7 @@
 // folder). The files of states that the record does not list are deleted.
 
 import type { OldStateBackup, StateMeta } from '@instar/core'
+import { snapshotStoreOf } from '@instar/driver/files'
 import {
   clearUniqueWritesMark,
   collectReferencedKeySpaces,
@@ -11,7 +12,6 @@ import {
   listStatesToSetAside
 } from '@instar/simulator-runtime/host'
 import { setFilesAsideDeduplicated } from '../files/aside.js'
-import { snapshotStoreOf } from '../files/binding.js'
 import { discardPendingSnapshot, isDataFolderLarge } from '../files/data-folder.js'
 import { deduplicateSetAsideFiles } from '../files/deduplicate-aside.js'
 import {

@@ -10,10 +10,10 @@ import {
   type HostPlan,
   type StateRehearsalSummary
 } from '@instar/core'
+import { resolveEndpointSettings } from '@instar/driver'
 import { isDataFolderUnused } from '../files/directories.js'
 import { listRootVolumeNames } from '../files/roots.js'
 import type { ProgramJob } from '../launch/environment.js'
-import { resolveEndpointSettings } from '../network/endpoint-binding.js'
 
 /** Whether two releases overlap, or why not. Both fields are absent if the authors have not requested an overlap, or if no other release runs. */
 export type OverlapDecision = Pick<StateRehearsalSummary, 'overlaps' | 'whyNoOverlap'>

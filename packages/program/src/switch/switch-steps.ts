@@ -12,7 +12,7 @@ import {
   type ProgramPlan,
   type StateMeta
 } from '@instar/core'
-import type { SwitchStageTimer } from '@instar/driver'
+import type { GateRequestScope, SwitchStageTimer } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import {
   addFailedVersionToError,
@@ -35,7 +35,6 @@ import { assertRollbackStateComplete, recordStateParts } from '../files/state-pa
 import type { ProgramJob } from '../launch/environment.js'
 import { listStateAndVolumeDirectories, prepareVolumes, withTransformTimeout } from '../launch/job.js'
 import { assertLaunchable } from '../launch/launch.js'
-import type { GateRequestScope } from '../network/program-gate.js'
 import { assertPrivateNetworkAvailable } from '../network/program-network.js'
 import {
   listMigrationCommands,

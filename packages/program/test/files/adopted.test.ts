@@ -2,10 +2,10 @@ import { mkdir, mkdtemp, open as openFile, readFile, rm, symlink, writeFile } fr
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { HostPlan } from '@instar/core'
+import { dataFolderOf } from '@instar/driver/files'
 import { beforeEach, describe, expect, it } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { adoptDirectory } from '../../src/files/adopted.js'
-import { dataFolderOf } from '../../src/files/binding.js'
 import { StateRecord } from '../../src/switch/state-record.js'
 
 const { signal } = new AbortController()

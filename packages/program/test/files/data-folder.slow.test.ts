@@ -7,7 +7,6 @@ import { getAttributeSync, listAttributesSync, removeAttributeSync, setAttribute
 import { describe, expect, it } from 'vitest'
 import { createSnapshotDirectory, findStateFolder, setDataFolderOccupant } from '../../src/files/directories.js'
 import { adoptDirectory } from '../../src/files/adopted.js'
-import { dataFolderOf, writeFolderBinding } from '../../src/files/binding.js'
 import {
   isStateInDataFolder,
   moveStateIntoDataFolder,
@@ -15,6 +14,7 @@ import {
   takeSnapshot
 } from '../../src/files/data-folder.js'
 import { removeDirectory } from '@instar/disk'
+import { dataFolderOf, writeFolderBinding } from '@instar/driver/files'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { budget } from '../../../../test/property-budget.js'
 import { advanceClockOneMinute, crashAt, createTemporaryFolder, listFolderTree, shell } from './folders.js'
@@ -196,7 +196,7 @@ it('adoption and snapshots refuse a folder that a rollback could not empty', nee
   const state = await adopt(data)
   shell(data, `chown -R 1234 . ${state}/..; mkdir -m 755 conf`)
   const script = `const { prepareSnapshot } = await import('${import.meta.dirname}/../../dist/files/data-folder.js')
-    const { adoptDirectory } = await import('@instar/program')
+    const { adoptDirectory } = await import('@instar/program/internal')
     process.setuid(1234)
     const report = error => console.log(error.message)
     await prepareSnapshot('${state}', true, new AbortController().signal).catch(report)

@@ -6,13 +6,12 @@ import fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { removeDirectory, ScratchFolderManager } from '@instar/disk'
+import { dataFolderOf, findFolderClaim, writeFolderClaim, writeStamp } from '@instar/driver/files'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { setFilesAside } from '../../src/files/aside.js'
 import { deleteUnreferencedSnapshots } from '../../src/files/snapshot-base.js'
-import { findFolderClaim, writeFolderClaim, writeStamp } from '../../src/files/stamp.js'
 import { beginStateBackup } from '../../src/files/state-backup.js'
-import { dataFolderOf } from '../../src/files/binding.js'
 import {
   discardPendingSnapshot,
   moveStateIntoDataFolder,

@@ -1,14 +1,14 @@
 import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { beforeEach, expect, it } from 'vitest'
-import { claimFileName } from '../../src/files/binding.js'
 import {
   assertNotOverwrittenByOlderCopy,
+  claimFileName,
   findDataFolderProblem,
   writeFolderClaim,
   writeStamp
-} from '../../src/files/stamp.js'
+} from '@instar/driver/files'
+import { beforeEach, expect, it } from 'vitest'
 import { adoptDirectory } from '../../src/files/adopted.js'
 
 let state: string

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
+import { dataFolderOf, writeFolderBinding } from '@instar/driver/files'
 import { expect } from 'vitest'
-import { dataFolderOf, writeFolderBinding } from '../../src/files/binding.js'
 import * as folder from '../../src/files/data-folder.js'
 import { createSnapshotDirectory } from '../../src/files/directories.js'
 import { listFolderTree, shell } from './folders.js'

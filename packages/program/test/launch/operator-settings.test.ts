@@ -1,11 +1,11 @@
 import { symlinkSync, writeFileSync } from 'node:fs'
 import type { ProgramPlan } from '@instar/core'
+import { listOperatorMounts } from '@instar/driver'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import {
   assertMountsCompatible,
   collectOperatorVariables,
   findMachineTimeZone,
-  listOperatorMounts,
   serializeProcessConfig,
   validateOperatorMount
 } from '../../src/launch/operator-settings.js'

@@ -1,8 +1,8 @@
 import { existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import type { ProgramPlan } from '@instar/core'
+import { writeFolderBinding } from '@instar/driver/files'
 import type { SandboxAccess } from '@instar/sandbox'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { writeFolderBinding } from '../../src/files/binding.js'
 import { buildCommandFolderView } from '../../src/launch/program-view.js'
 import { createJob, createTree, minimalImage } from '../jobs.js'
 

@@ -15,9 +15,9 @@ import {
   unlessAborted
 } from '@instar/core'
 import type { DataPaths, ScratchFolderManager } from '@instar/disk'
-import type { Driver } from '@instar/driver'
+import type { Driver, PluggedDriver } from '@instar/driver'
+import { snapshotStoreOf } from '@instar/driver/files'
 import type { BundleStore } from '@instar/network/store'
-import { snapshotStoreOf, type FolderVolumes } from '@instar/program'
 import { listSetAsideData } from '@instar/simulator-runtime/host'
 import type { GarbageCollectionReport, GarbageItem } from '../schema/control-types.js'
 import {
@@ -36,7 +36,7 @@ export interface GarbageCollectorInit {
   readonly bundles: Pick<BundleStore, 'listIncludingPartial' | 'folderOf'>
   readonly driver: Pick<Driver, 'keepStates'>
   readonly paths: Pick<DataPaths, 'root' | 'aside' | 'databases' | 'state'>
-  readonly volumes: Pick<FolderVolumes, 'listSetAside'>
+  readonly programs: Pick<PluggedDriver, 'listSetAside'>
   readonly scratch: ScratchFolderManager
   readonly wallMs: () => number
   readonly monoMs: () => number
@@ -152,7 +152,7 @@ async function listRetainedStates(
     .filter(({ name }) => !garbageNames.has(name))
 }
 
-async function listRetainedFiles({ paths, volumes, scratch }: GarbageCollectorInit): Promise<GarbageItem[]> {
+async function listRetainedFiles({ paths, programs, scratch }: GarbageCollectorInit): Promise<GarbageItem[]> {
   const kept: GarbageItem[] = []
   const add = async (path: string, because: string): Promise<void> =>
     void kept.push({ kind: 'file', name: relative(paths.root, path), bytes: await measurePathBytes(path), because })
@@ -162,7 +162,7 @@ async function listRetainedFiles({ paths, volumes, scratch }: GarbageCollectorIn
       '`instar peer reset` or a restore has moved it aside; delete it by hand if you do not need it any more'
     )
   const setAside = [paths.state, paths.databases].flatMap(each => listSetAsideData(snapshotStoreOf(each)))
-  for (const { path, version } of [...setAside, ...volumes.listSetAside()])
+  for (const { path, version } of [...setAside, ...programs.listSetAside()])
     await add(
       path,
       `it has writes of version ${version} that were set aside; delete it by hand if you do not need it any more`

@@ -1,7 +1,7 @@
 import { describeDownloadProgress, encodeTicket, findTestCoverageOfRunningVersion, omitUndefined } from '@instar/core'
+import type { ExecRequest, RunningExec } from '@instar/driver'
 import type { PeerRpcService } from '@instar/gateway'
 import type { ClassDriver, MethodFaultLog } from '@instar/host'
-import type { ExecRequest, ProgramFailureOutput, RunningExec } from '@instar/program'
 import {
   type AdmissionService,
   type AnnouncementService,
@@ -89,7 +89,6 @@ export interface PeerControllerInit extends ServiceConfigControlInit {
   readonly config: PeerConfiguration
   readonly logPath: string
   readonly host: Pick<ClassDriver, 'serving' | 'timers' | 'outbox' | 'deadLetters'>
-  readonly failed: { readonly output?: ProgramFailureOutput }
   readonly reporter: StatusReporter
   readonly history: RollOutHistoryRecorder
   readonly trust: TrustService
@@ -176,7 +175,7 @@ export class PeerController {
       why.summary += ` It is ${describeDownloadProgress(each)}${each.reason === undefined ? '' : `, but ${each.reason}`}.`
     why.coverage = findTestCoverageOfRunningVersion(engine.state)
     why.exceptions = this.#init.exceptions.list()
-    const { output } = this.#init.failed
+    const output = this.#init.programs.lastFailure()
     return output !== undefined && output.version >= engine.state.running ? { ...why, output } : why
   }
 

@@ -5,15 +5,17 @@ import {
   firstStartWaitReason,
   fullTextOf,
   InstarError,
+  listFolderVolumes,
+  listProgramProcesses,
   listRequiredConfigNames,
   mayBeMigratingData,
   omitUndefined,
   type PeerState,
+  type ProgramPlan,
   splitGrantName
 } from '@instar/core'
-import type { Driver } from '@instar/driver'
+import { type Driver, extractEndpointName, extractProcessName, type PluggedDriver } from '@instar/driver'
 import type { EndpointListeners } from '@instar/gateway'
-import { extractEndpointName, type FolderVolumes, type ProgramDriver } from '@instar/program'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
@@ -21,7 +23,6 @@ import { sampleClocks } from '../../clock.js'
 import type { Engine } from '../../engine/engine.js'
 import type { PeerEvents } from '../../engine/peer-events.js'
 import type { ServiceConfigFile } from './config-file.js'
-import { assertConfiguredPathsUsable, isConfigUsedByProgram } from './operator-values.js'
 import { assertPreviousReleaseSupportsSettings } from './stored-config.js'
 
 export interface ServiceConfigControlInit {
@@ -29,8 +30,7 @@ export interface ServiceConfigControlInit {
   readonly engine: Engine
   readonly driver: Driver
   readonly endpoints: Pick<EndpointListeners, 'assertBindable' | 'status'>
-  readonly volumes: Pick<FolderVolumes, 'assertBindable' | 'listPrivateFolders'>
-  readonly programs: Pick<ProgramDriver, 'markForRestart' | 'exec' | 'processes'>
+  readonly programs: PluggedDriver
   readonly events: PeerEvents
   readonly log: Logger
   /** Aborted when the peer stops. */
@@ -80,7 +80,7 @@ export class ServiceConfigControl {
     const values = serviceConfig.previewChange(change)
     const kinds = Object.keys(change.set ?? {}).map(name => [name.replace(/\..*|^\w+$/, ''), true] as const)
     assertPreviousReleaseSupportsSettings(engine.state.update.launch.trial?.previous, Object.fromEntries(kinds))
-    assertConfiguredPathsUsable(change.set ?? {}, values, this.#init.volumes)
+    await this.#init.programs.assertPathsUsable(change.set ?? {}, values)
     const problem = await driver.checkConfig(values)
     if (
       problem !== undefined &&
@@ -126,6 +126,14 @@ export class ServiceConfigControl {
       if (timeout.aborted || this.#init.signal.aborted) return
     }
   }
+}
+
+/** Whether a program has the process, volume or environment variable that a configuration value's name refers to. */
+function isConfigUsedByProgram(name: string, program: ProgramPlan | undefined): boolean {
+  const [last, wanted] = [name.replace(/.*\./, ''), extractProcessName(name)]
+  if (/^(folder|kept)\./.test(name)) return listFolderVolumes(program).includes(last)
+  const processes = (program ? listProgramProcesses(program) : []).filter(each => each.name === (wanted ?? each.name))
+  return processes.some(each => name.startsWith('mount.') || each.env?.[last] !== undefined)
 }
 
 /** Returns a message for the operator if the running host still uses old configuration values. */

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { configKeyPrefixForEnvFilePath, InstarError, toDatabaseBinding } from '@instar/core'
 import { pathExists, replaceFileAtomically, translateDiskErrors } from '@instar/disk'
-import { extractEndpointName, resolveEndpointSettings } from '@instar/program'
+import { extractEndpointName, resolveEndpointSettings } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { configValuesSchema, type ConfigChange } from '../schema/service-config.js'
 

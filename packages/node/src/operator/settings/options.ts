@@ -27,6 +27,8 @@ import { type CallQueueLimits, defaultCallQueueLimits } from '@instar/host'
 import { assertUsableAddresses, isValidBootstrapAddress, type OnlineKeysOptions } from '@instar/network'
 import { parseInvitation } from '@instar/signer'
 import type { Logger } from 'pino'
+import * as z from 'zod'
+import type { DriverOptions } from '../../plugins.js'
 import { loadDeliveredInstarRelease } from '../../storage/launcher-files.js'
 import {
   applyPeerSettings,
@@ -39,7 +41,7 @@ import {
 /**
  * The options for starting a peer. Most are saved in `config.json`. An omitted option keeps its saved value, if any, or uses its default.
  */
-export interface PeerOptions {
+export interface PeerOptions extends DriverOptions {
   /** The directory for all data of the peer. It is created if needed. Only one process at a time can use it. */
   readonly dataDirectory: string
   /** The multiaddrs to listen on. Default: a free port on all interfaces. */
@@ -67,7 +69,7 @@ export interface PeerOptions {
   readonly labels?: Labels
   /** Online keys with which this peer renews trust documents (§5). Pass them at each start, because they are never stored. */
   readonly onlineKeys?: OnlineKeysOptions
-  /** Whether this peer may run programs (existing HTTP services). The setting is saved. */
+  /** Whether this peer may run programs (existing software), which needs their driver in `drivers`. The setting is saved. */
   readonly allowPrograms?: boolean
   /** Whether anyone may call this peer without a credential, over libp2p and HTTP. The setting is saved. */
   readonly public?: boolean
@@ -90,6 +92,50 @@ export interface PeerOptions {
   /** For tests: kills the process at a chosen moment; see `parseFaults`. Default: the environment variable INSTAR_FAULTS. */
   readonly faults?: string
 }
+
+const knownOptions: Record<keyof PeerOptions, true> = {
+  dataDirectory: true,
+  drivers: true,
+  listen: true,
+  announce: true,
+  settings: true,
+  visitor: true,
+  ticket: true,
+  className: true,
+  groups: true,
+  name: true,
+  labels: true,
+  onlineKeys: true,
+  allowPrograms: true,
+  public: true,
+  http: true,
+  tcp: true,
+  log: true,
+  onLog: true,
+  timing: true,
+  runsAs: true,
+  faults: true
+}
+
+/** Refuses an option that the peer would ignore, and an entry of `drivers` that is no driver. @throws InstarError BadInput */
+export function assertKnownOptions(options: PeerOptions): void {
+  const unknown = Object.keys(omitUndefined(options)).find(name => !Object.hasOwn(knownOptions, name))
+  if (unknown !== undefined)
+    throw new InstarError(
+      'BadInput',
+      `createPeer has no option ${unknown}: remove it, or use one of ${Object.keys(knownOptions).join(', ')}.`
+    )
+  if (!driversSchema.safeParse(options.drivers).success)
+    throw new InstarError(
+      'BadInput',
+      'The option drivers must be a list of drivers: write `drivers: [programDriver()]`.'
+    )
+}
+
+const driversSchema = z
+  .array(z.object({ kind: z.literal('program'), load: z.function() }))
+  .max(1)
+  .optional()
 
 /** The complete configuration of a peer. It combines the options, `config.json` and the defaults. */
 export type PeerConfiguration = Readonly<Awaited<ReturnType<typeof resolvePeerConfig>>>

@@ -1,22 +1,12 @@
-import { mkdir } from 'node:fs/promises'
-import { grantNamePattern, InstarError, maybeParseJson, messageOf } from '@instar/core'
-import { dataPaths, pathExists, resolveRealPath } from '@instar/disk'
+import { grantNamePattern, InstarError, maybeParseJson } from '@instar/core'
+import { dataPaths, pathExists } from '@instar/disk'
+import { extractProcessName, type FolderAdoption, listOperatorMounts } from '@instar/driver'
 import { openDataDirectory } from '@instar/network/store'
-import {
-  adoptDirectory,
-  assertFolderUnused,
-  ContainerFileOwnership,
-  extractProcessName,
-  FolderVolumes,
-  hasShiftedOwnerIds,
-  listBoundFolders,
-  listOperatorMounts
-} from '@instar/program'
+import { type DriverOptions, loadServiceFiles } from '../../plugins.js'
 import { loadTextOrEmpty } from '../../storage/launcher-files.js'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
 import { ServiceConfigFile } from './config-file.js'
 import { listSigningKeyFolders } from './key-folders.js'
-import { assertConfiguredPathsUsable } from './operator-values.js'
 import { applyPeerSettings, type StoredConfig } from './stored-config.js'
 
 /**
@@ -24,9 +14,13 @@ import { applyPeerSettings, type StoredConfig } from './stored-config.js'
  *
  * @throws InstarError BadInput, BadConfig, DataDirectoryInUse, DiskFull, AccessDenied
  */
-export async function configureStoppedPeer(dataDirectory: string, change?: ConfigChange): Promise<ConfigReport> {
+export async function configureStoppedPeer(
+  dataDirectory: string,
+  change?: ConfigChange,
+  options: DriverOptions = {}
+): Promise<ConfigReport> {
   await assertDirectoryHasPeer(dataDirectory)
-  return configureStoppedOrNewPeer(dataDirectory, change)
+  return configureStoppedOrNewPeer(dataDirectory, change, options)
 }
 
 /** Throws unless a data directory contains a peer's identity key. @throws InstarError BadInput if the directory has no peer */
@@ -81,17 +75,18 @@ export async function loadProgramSettings(dataDirectory: string): Promise<Stored
 }
 
 /** Like {@link configureStoppedPeer}, but also for a directory in which no peer has run yet. */
-export async function configureStoppedOrNewPeer(dataDirectory: string, change?: ConfigChange): Promise<ConfigReport> {
+export async function configureStoppedOrNewPeer(
+  dataDirectory: string,
+  change?: ConfigChange,
+  options: DriverOptions = {}
+): Promise<ConfigReport> {
   const paths = dataPaths(dataDirectory)
   const locked = change === undefined || change.dryRun === true ? undefined : await openDataDirectory(dataDirectory)
   try {
     const file = await ServiceConfigFile.open(paths.serviceConfig)
     const values = file.previewChange(change ?? {})
-    assertConfiguredPathsUsable(
-      change?.set ?? {},
-      values,
-      new FolderVolumes({ ...paths, keys: listSigningKeyFolders(paths.root) }, () => file.values)
-    )
+    const files = await loadServiceFiles(options, { ...paths, keys: listSigningKeyFolders(paths.root) }, file.values)
+    files.assertPathsUsable(change?.set ?? {}, values)
     if (locked !== undefined) await file.write(values)
     return { names: file.names(), pending: 'The peer is not running. It checks the values when it starts.' }
   } finally {
@@ -102,43 +97,27 @@ export async function configureStoppedOrNewPeer(dataDirectory: string, change?: 
 /**
  * Adopts the folders of an existing service for a peer that has no state yet. `data`, if given, becomes the data folder. The other folders
  * become volumes (additional named folders of the program).
- * @param how.volumes absolute folders, by the names of their volumes
  * @throws InstarError BadInput, BadConfig, DiskFull, AccessDenied
  */
 export async function adoptFolders(
   dataDirectory: string,
   data: string | undefined,
-  how: { readonly version: number; readonly copies: boolean; readonly volumes: Readonly<Record<string, string>> }
+  how: FolderAdoption & DriverOptions
 ): Promise<void> {
   const paths = dataPaths(dataDirectory)
   const file = await ServiceConfigFile.open(paths.serviceConfig)
   const named = Object.entries(how.volumes).map(([name, folder]) => [`folder.${name}`, folder] as const)
   const values = file.previewChange({ set: Object.fromEntries(named) })
-  const present = new FolderVolumes({ ...paths, keys: listSigningKeyFolders(paths.root) }, () => file.values)
-  present.assertBindable(values)
-  for (const folder of Object.values(how.volumes))
-    await assertFolderUnused(resolveRealPath(folder)).catch((cause: unknown) => {
-      throw new InstarError('BadInput', `The folder ${folder} cannot be adopted: ${messageOf(cause)}.`, { cause })
-    })
-  const hasOwners = [data ?? [], Object.values(how.volumes)].flat().map(resolveRealPath).some(hasShiftedOwnerIds)
-  if (hasOwners || data === undefined)
-    await mkdir(hasOwners ? paths.images : paths.root, { recursive: true, mode: 0o700 })
-  await new ContainerFileOwnership(paths).open()
-  if (data !== undefined)
-    await adoptDirectory(data, paths.state, {
-      ...how,
-      volumes: new FolderVolumes(paths, () => values).listWritableFolders()
-    })
-  // Check again, because a volume that overlaps the data folder can be detected only after that folder is adopted.
-  present.assertBindable(values)
+  const files = await loadServiceFiles(how, { ...paths, keys: listSigningKeyFolders(paths.root) }, file.values)
+  await files.adopt(data, values, how)
   if (named.length > 0) await file.write(values)
 }
 
 /** Lists the folders in which a peer keeps data, beginning with its own directory. @throws InstarError BadConfig, StateDamaged */
-export async function listWritableFolders(dataDirectory: string): Promise<string[]> {
+export async function listWritableFolders(dataDirectory: string, options: DriverOptions = {}): Promise<string[]> {
   const paths = dataPaths(dataDirectory)
   const { values } = await ServiceConfigFile.open(paths.serviceConfig)
-  return [paths.root, ...listBoundFolders(paths.state), ...new FolderVolumes(paths, () => values).listWritableFolders()]
+  return [paths.root, ...(await loadServiceFiles(options, paths, values)).listWritableFolders()]
 }
 
 /**

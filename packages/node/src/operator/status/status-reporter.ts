@@ -3,10 +3,8 @@ import type { EndpointListeners, PeerRpcService } from '@instar/gateway'
 import type { ClassDriver, HostProcessStats } from '@instar/host'
 import type { DataFolderMonitor } from '../../storage/data-folder-monitor.js'
 import type { StateSizeMeter } from '../../storage/state-size.js'
-import type { Driver, StateRehearsalProgress, SwitchStageDetail } from '@instar/driver'
-import type { Launcher } from '@instar/sandbox'
-import { type FolderVolumes, type ProgramDriver, type ProgramWatchdog, snapshotStoreOf } from '@instar/program'
-import { listEnvOverrideWarnings } from '../settings/operator-values.js'
+import type { Driver, PluggedDriver, StateRehearsalProgress, SwitchStageDetail } from '@instar/driver'
+import { snapshotStoreOf } from '@instar/driver/files'
 import {
   type AdmissionService,
   type ClockSkewDetector,
@@ -61,9 +59,7 @@ export interface StatusReporterInit {
   readonly host: Pick<ClassDriver, 'broken' | 'callCount' | 'serving'>
   readonly hostStats: () => Promise<HostProcessStats>
   readonly driver: Pick<Driver, 'lastServed' | 'serving'>
-  readonly launcher: Launcher
   readonly whyNoSandbox: string | undefined
-  readonly watchdog: Pick<ProgramWatchdog, 'problem'>
   readonly endpoints: Pick<EndpointListeners, 'status' | 'problems'>
   readonly memberCalls: { readonly problem: string | undefined }
   readonly notifier?: { readonly problem: string | undefined } | undefined
@@ -75,8 +71,7 @@ export interface StatusReporterInit {
   readonly stateDirectory: string
   readonly databasesDirectory: string
   readonly serviceConfig: Pick<ServiceConfigFile, 'values'>
-  readonly volumes: Pick<FolderVolumes, 'listSetAside'>
-  readonly programs: Pick<ProgramDriver, 'warnings'>
+  readonly programs: Pick<PluggedDriver, 'status' | 'listSetAside'>
   readonly log: Logger
 }
 
@@ -121,13 +116,13 @@ export class StatusReporter {
     const isOwnOnly = init.credentials.hidesOthersProblems()
     const ownExpiries = expiries.filter(({ kind, name }) => kind === 'member' && name === overlay.peerId)
     const stalled = describeStalledCalls(hostStats?.outbox, rpc.waiting.list(), wallMs())
+    const { unready, limits, warnings: programWarnings } = init.programs.status()
     const warnings = [
       ...stalled.warnings,
       ...(config.mdns && init.credentials.isPrivate() ? ['The setting mdns has no effect in a private network.'] : []),
       ...listSandboxWarnings(init.whyNoSandbox),
       ...listUpgradeWarnings(engine.state, init.driver.lastServed()?.meta.traces),
-      ...init.programs.warnings,
-      ...listEnvOverrideWarnings(engine.state, init.serviceConfig.values),
+      ...programWarnings,
       ...listSharedDatabaseWarnings(init.serviceConfig.values)
     ]
     const installation = findInstallationProblem() ?? init.unreadable.describeProblem()
@@ -150,10 +145,10 @@ export class StatusReporter {
         ...(init.driver.serving && !host.serving && hostStats?.pid === undefined && { isIdle: true }),
         uptimeMs: hostStats?.uptimeMs ?? 0,
         heldCalls: hostStats?.held.calls ?? 0,
-        ...omitUndefined({ stateBytes, unready: init.watchdog.problem, lastError: fullTextOf(hostState.lastError) })
+        ...omitUndefined({ stateBytes, unready, lastError: fullTextOf(hostState.lastError) })
       },
       endpoints: init.endpoints.status(),
-      programLimits: config.allowPrograms ? init.launcher.status() : undefined,
+      programLimits: config.allowPrograms ? limits : undefined,
       warnings: warnings.length === 0 ? undefined : warnings,
       setAside: this.#listSetAside(),
       callsPerVersion: rpc.received.countPerVersion(),
@@ -166,7 +161,7 @@ export class StatusReporter {
           renewal: init.renewal?.status().problem,
           clock: clock === undefined ? undefined : describeClockDifference(clock),
           duplicate: init.run.describeProblem(),
-          unready: init.watchdog.problem,
+          unready,
           endpoint: init.endpoints.problems,
           memberCalls: init.memberCalls.problem,
           notify: init.notifier?.problem,
@@ -217,9 +212,9 @@ export class StatusReporter {
 
   #listSetAside(): PeerStatus['setAside'] {
     try {
-      const { stateDirectory, databasesDirectory, volumes } = this.#init
+      const { stateDirectory, databasesDirectory, programs } = this.#init
       const found = [stateDirectory, databasesDirectory].flatMap(each => listSetAsideData(snapshotStoreOf(each)))
-      found.push(...volumes.listSetAside())
+      found.push(...programs.listSetAside())
       return found.length === 0 ? undefined : found
     } catch (error) {
       // Do not throw, because the operator needs the rest of the status especially when the disk fails.

@@ -57,7 +57,7 @@ import {
 } from '@instar/core'
 import type { SwitchStageDetail } from '@instar/driver'
 import type { CallStatistics } from '@instar/gateway'
-import { listRollbackFallbackWarnings } from '@instar/program'
+import { listRollbackFallbackWarnings } from './rollback-fallback.js'
 import type { BannedPeer, BundleFetchProgress, PeerConnectivity } from '@instar/network'
 import type { TwinBuildProgress } from '@instar/simulator-runtime/host'
 import type { HostStatus, PeerStatus, VersionStatus } from '../schema/status.js'

@@ -43,7 +43,7 @@ import {
   type Wait
 } from '@instar/core'
 import type { MethodFault } from '@instar/host'
-import { explainRollbackFallback } from '@instar/program'
+import { explainRollbackFallback } from './rollback-fallback.js'
 import { isNewPeerAwaitingFirstSync } from './admission-status.js'
 import type { FacadeSummary, FaultSummary, GateExplanation, VersionExplanation, WhyReport } from '../schema/why.js'
 import { formatLeaveGroupCommand } from './group-status.js'

@@ -52,7 +52,7 @@ function collection() {
     bundles: { listIncludingPartial: async () => [bundle], folderOf: id => join(root, id) },
     driver: { keepStates: async () => [oldState] },
     paths: { root, aside: join(root, 'aside'), state: join(root, 'state'), databases: join(root, 'databases') },
-    volumes: { listSetAside: () => [] },
+    programs: { listSetAside: () => [] },
     scratch: new ScratchFolderManager(join(root, 'scratch')),
     wallMs: () => 0,
     monoMs: () => 0

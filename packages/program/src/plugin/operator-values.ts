@@ -4,34 +4,20 @@ import {
   classAtVersion,
   currentAndPendingUpgrades,
   InstarError,
-  listFolderVolumes,
   listProgramProcesses,
   sourceVersionOf,
-  type PeerState,
-  type ProgramPlan
+  type PeerState
 } from '@instar/core'
-import {
-  collectOperatorVariables,
-  extractProcessName,
-  listOperatorMounts,
-  validateOperatorMount,
-  type FolderVolumes
-} from '@instar/program'
+import { listOperatorMounts } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'
+import type { FolderVolumes } from '../files/folder-volumes.js'
+import { collectOperatorVariables, validateOperatorMount } from '../launch/operator-settings.js'
 
 /** Lists the names of the configuration values that any version declares. */
 export function listDeclaredConfigNames({ log }: Readonly<PeerState>): string[] {
   return log
     .flatMap(each => each.descriptor.classes)
     .flatMap(({ needs, program }) => [...(needs?.config ?? []), ...(program?.config ?? [])])
-}
-
-/** Whether a program has the process, volume or environment variable that a configuration value's name refers to. */
-export function isConfigUsedByProgram(name: string, program: ProgramPlan | undefined): boolean {
-  const [last, wanted] = [name.replace(/.*\./, ''), extractProcessName(name)]
-  if (/^(folder|kept)\./.test(name)) return listFolderVolumes(program).includes(last)
-  const processes = (program ? listProgramProcesses(program) : []).filter(each => each.name === (wanted ?? each.name))
-  return processes.some(each => name.startsWith('mount.') || each.env?.[last] !== undefined)
 }
 
 /** Checks the folders and mounts that a change sets. @param values all values after the change @throws InstarError BadInput */

@@ -15,7 +15,7 @@ import { open, realpath, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { InstarError, maybeParseJson, useAndClose } from '@instar/core'
 import { fileHelper, replaceFileAtomically, symlinkSafeFs, writeSynced } from '@instar/disk'
-import { isFolderUnreadable, isServiceEntry } from './directories.js'
+import { isFolderUnreadable, isServiceEntry } from './entries.js'
 import { claimFileName, dataFolderOf, findFolderBinding, snapshotStoreOf } from './binding.js'
 
 /** What the peer observes about its data folder, without reading the service's files. */
