@@ -5,7 +5,7 @@ import {
   describeFailureOfConfinedCode,
   installSourceMappedStackTraces,
   lockDown
-} from '@instar/simulator-runtime/confinement'
+} from '@instar/sandbox/confinement'
 import { extractModuleMetadata, type ModuleInspectionReply, type ModuleMetadata } from './module-metadata.js'
 
 /** Imports a module and summarizes its default export. Runs in the child process that `inspectModule` starts. */

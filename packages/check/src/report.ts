@@ -1,5 +1,5 @@
 import { formatNameList } from '@instar/core'
-import { describeForbiddenActions } from '@instar/simulator-runtime/confinement'
+import { describeForbiddenActions } from '@instar/sandbox/confinement'
 import { describeGaps, type CheckGap } from './coverage/gaps.js'
 import { determinismAdvice } from './remedies.js'
 import type { CheckViolation } from './violation.js'

@@ -1,5 +1,4 @@
 import { toDatabaseBinding } from '@instar/core'
-import type { ConfigValues } from '@instar/simulator-runtime'
 
 /** The minimum length of a value to redact. Shorter values, such as `true` or `8080`, would also match unrelated text. */
 const lengthMin = 8
@@ -13,7 +12,7 @@ export type Redactor = <T>(data: T) => T
  * Creates a function that redacts configuration values, in case the service prints a secret by accident. It cannot find a value that the
  * code has encoded or split.
  */
-export function createRedactor(values: ConfigValues = {}): Redactor {
+export function createRedactor(values: Readonly<Record<string, string>> = {}): Redactor {
   const secrets = Object.entries(values)
     // Do not redact the addresses of endpoints or the paths of folders. They are not secret, and messages must show them.
     .filter(([name]) => !/^(endpoint|folder)\./.test(name))

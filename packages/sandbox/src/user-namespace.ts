@@ -8,7 +8,7 @@ import type { Socket } from 'node:net'
 import { userInfo } from 'node:os'
 import { promisify } from 'node:util'
 import { messageOf } from '@instar/core'
-import { maskInheritedFileDescriptors } from '@instar/simulator-runtime/confinement'
+import { maskInheritedFileDescriptors } from './confinement/file-descriptors.js'
 import { findExecutable, systemPath } from './executables.js'
 import {
   containerIdMax,

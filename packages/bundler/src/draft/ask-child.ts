@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { forkConfined } from '@instar/simulator-runtime/confinement'
+import { forkConfined } from '@instar/sandbox/confinement'
 
 const ownPackage = fileURLToPath(new URL('../..', import.meta.url))
 

@@ -3,7 +3,7 @@
 import { once } from 'node:events'
 import { pathToFileURL } from 'node:url'
 import type { ClassDefinition, Contract, UpgradeDefinition } from '@instar/simulator-runtime'
-import { describeFailureOfConfinedCode, lockDown } from '@instar/simulator-runtime/confinement'
+import { describeFailureOfConfinedCode, lockDown } from '@instar/sandbox/confinement'
 import type { ValidatorDifference } from './compare-details.js'
 import { compareValidators } from './compare-validators.js'
 

@@ -1,7 +1,7 @@
 import { mkdir, rm } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
-import { forkConfined } from '@instar/simulator-runtime/confinement'
+import { forkConfined } from '@instar/sandbox/confinement'
 import pLimit from 'p-limit'
 import { createScratchFolder } from '../check-upgrade.js'
 import { listReadablePaths, ownPackage, toModuleUrls, type CheckModuleUrls } from '../workers/worker-history-checker.js'

@@ -5,7 +5,7 @@ import {
   describeFailureOfConfinedCode,
   describeForbiddenActions,
   lockDown
-} from '@instar/simulator-runtime/confinement'
+} from '@instar/sandbox/confinement'
 import { isUnawaitedCallError } from '@instar/simulator-runtime/internal'
 import type { ReleaseWorkerInit } from './check-release.js'
 import { prepareRelease, runReleaseCheck, type ReleaseVerdict } from './release-checker.js'

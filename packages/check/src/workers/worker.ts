@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { messageOf } from '@instar/core'
-import { describeFailureOfConfinedCode, lockDown } from '@instar/simulator-runtime/confinement'
+import { describeFailureOfConfinedCode, lockDown } from '@instar/sandbox/confinement'
 import { isUnawaitedCallError } from '@instar/simulator-runtime/internal'
 import { InProcessHistoryChecker, type HistoryChecker } from '../history-checker.js'
 import { OpeningCallsError } from '../history/opening-calls.js'

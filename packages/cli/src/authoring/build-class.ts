@@ -4,7 +4,7 @@ import type { AddAssetsToBundleInit, BuiltBundle, ModuleMetadata } from '@instar
 import { classesAtVersion, InstarError, noServiceClassName, type CodeRef, type VersionLog } from '@instar/core'
 import { bundleFolderOf, createTemporaryFolder } from '@instar/node/control'
 import { stripUpgradeCode, type BuiltClass } from '@instar/planner'
-import { describeForbiddenActions } from '@instar/simulator-runtime/confinement'
+import { describeForbiddenActions } from '@instar/sandbox/confinement'
 import { buildWithOldSources } from '../project/old-sources.js'
 import { buildProgram } from './build-program.js'
 

@@ -11,7 +11,7 @@ import {
   type StateMeta
 } from '@instar/core'
 import { Channel, enableBufferGc, SocketTransport, type CallHandler } from '@instar/rpc/channel'
-import { disableNetworkAccess, installSourceMappedStackTraces } from '@instar/simulator-runtime/confinement'
+import { disableNetworkAccess, installSourceMappedStackTraces } from '@instar/sandbox/confinement'
 import {
   exceptionChannel,
   type FacadeDescription,

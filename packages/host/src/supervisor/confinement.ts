@@ -2,7 +2,7 @@ import { fileURLToPath } from 'node:url'
 import { dirname } from 'node:path'
 import { createRequire } from 'node:module'
 import { realpathSync, existsSync } from 'node:fs'
-import { listModuleLookupPaths } from '@instar/simulator-runtime/confinement'
+import { listModuleLookupPaths } from '@instar/sandbox/confinement'
 import { procStatusPath } from '../watchdog/own-memory.js'
 import type { SandboxAccess } from '@instar/sandbox'
 

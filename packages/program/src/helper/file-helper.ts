@@ -3,7 +3,7 @@ import { fileURLToPath } from 'node:url'
 import { InstarError } from '@instar/core'
 import { fileHelper, setFileHelper, type FileHelper } from '@instar/disk'
 import { assertSpawned, prepareUserNamespaceCommandPrefix, systemPath } from '@instar/sandbox'
-import { maskInheritedFileDescriptors } from '@instar/simulator-runtime/confinement'
+import { maskInheritedFileDescriptors } from '@instar/sandbox/confinement'
 import { IpcChannel, type IpcMessage } from './ipc-channel.js'
 
 /**

@@ -11,7 +11,7 @@ import { join } from 'node:path'
 import { setFlagsFromString } from 'node:v8'
 import { Script } from 'node:vm'
 import { Worker } from 'node:worker_threads'
-import { lockDown } from '@instar/simulator-runtime/confinement'
+import { lockDown } from '@instar/sandbox/confinement'
 
 const [, , folder, scratch, port, descriptor, mode] = process.argv
 const key = join(folder, 'key')

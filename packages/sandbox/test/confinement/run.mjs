@@ -1,7 +1,7 @@
 // Runs the attacks as Instar runs an author's code, or without confinement, and prints the results.
 import { fork } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
-import { forkConfined } from '@instar/simulator-runtime/confinement'
+import { forkConfined } from '@instar/sandbox/confinement'
 
 const [, , mode, ...args] = process.argv
 const module = fileURLToPath(new URL('attacks.mjs', import.meta.url))
