@@ -38,8 +38,8 @@ export { markRestoredCallsAsPossiblyDelivered } from './outbox/restored-calls.js
 export { collectProgramConfigValidators, ConfigResolver } from './code/config-resolver.js'
 export { classifyOutgoingCallError, exceptionChannel } from './code/call-errors.js'
 export { addFailedVersionToError } from './code/load-code.js'
-export { planStateVersionChanges, type StateVersionChange } from './open/changes.js'
-export { selectRetainedStateAsRollbackTarget } from './open/retained-states.js'
+export { planStateVersionChanges, type StateVersionChange } from './record/changes.js'
+export { selectRetainedStateAsRollbackTarget } from './record/retained-states.js'
 export {
   createInitialMetaRecord,
   pickMetaOfCurrentState,
@@ -47,8 +47,8 @@ export {
   readValidatedMetaRecord,
   writeMetaRecord,
   type HostDatabaseContext
-} from './open/meta-record.js'
-export { restoreRetainedState } from './open/restore-state.js'
+} from './record/meta-record.js'
+export { restoreRetainedState } from './record/restore-state.js'
 export { toRollbackRehearsalError } from './rehearse/rehearse-rollback.js'
 export {
   createDamagedStateFileError,
@@ -71,7 +71,7 @@ export {
 export { checkpointsFolderName } from './state/checkpoints.js'
 export { listOldStatesWithSizes } from './state/state-sizes.js'
 export { collectReferencedKeySpaces } from './state/key-spaces.js'
-export { callGrpcUnary, http2SessionMegabytesMax, requestGrpcHealth, startGrpcSession } from './call/grpc-client.js'
+export { callGrpcUnary, http2SessionMegabytesMax, requestGrpcHealth, startGrpcSession } from './codec/grpc-client.js'
 export { trackClockReads } from './watch/clock-reads.js'
 export { resetSubscriptionHistory } from './watch/history-ids.js'
 export type { PreservedResult } from './rehearse/preserved-results.js'

@@ -15,7 +15,7 @@ import {
   removeConversion,
   reopenConversion,
   type ConvertingUpgrade
-} from '../conversion/records.js'
+} from '../record/conversion-records.js'
 import type { ConversionStatus, HostLog, HostRuntimeLimits } from '../host-types.js'
 import { BackgroundThrottle } from '../state/background-throttle.js'
 import type { SerialCommandQueue } from '../state/command-queue.js'

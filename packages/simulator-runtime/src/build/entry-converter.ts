@@ -4,7 +4,7 @@ import type { StateAccess } from '../state/access.js'
 import { byteKeyToBuffer, type ByteKey } from '../state/write-layer.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
 import { toPrefixKeyRange } from '../state/view.js'
-import type { NewStateAccessForTransform } from './transform-access.js'
+import type { NewStateAccessForTransform } from '../state/transform-access.js'
 import { splitSublevelKey, type StateMapping } from './state-mapping.js'
 import { formatKeyBytes } from '../collections/ordered-key.js'
 

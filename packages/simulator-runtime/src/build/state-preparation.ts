@@ -16,7 +16,7 @@ import {
 import { listIndexDefinitions } from '../collections/collection-type.js'
 import { toCollectionPrefix, type IndexDefinition } from '../collections/indexes.js'
 import type { InPlaceCode } from '../conversion/layout.js'
-import { nameNewIndexes } from '../conversion/records.js'
+import { nameNewIndexes } from '../record/conversion-records.js'
 import { findDiskOrSystemError, type StateDatabase } from '../state/database.js'
 import { WriteLayer } from '../state/write-layer.js'
 import type { WrittenKeyLog } from './written-keys.js'

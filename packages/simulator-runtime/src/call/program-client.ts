@@ -9,7 +9,7 @@ import { routeArgumentToHttpRequest, type HttpRoute } from '../contract/route-ur
 import { Disallowed, GrpcFailed, HttpFailed } from '../definition/call-refusal.js'
 import { createUpgradingError } from '../code/call-errors.js'
 import type { HttpExchange } from '../host-types.js'
-import { callGrpcUnary, startGrpcSession } from './grpc-client.js'
+import { callGrpcUnary, startGrpcSession } from '../codec/grpc-client.js'
 
 const responseBytesMax = 4 * 1024 * 1024
 /**

@@ -16,7 +16,7 @@ import {
   toLossyEntriesKeySpace,
   toKeySpacePrefix
 } from '../state/key-spaces.js'
-import { type InPlaceChange, type NewKeySpaces, planStateVersionChanges, type StateVersionChange } from './changes.js'
+import { type InPlaceChange, type NewKeySpaces, planStateVersionChanges, type StateVersionChange } from '../record/changes.js'
 import { convertStoredCallsForChange } from './stored-calls.js'
 import {
   addInitialStatesToLayer,
@@ -24,7 +24,7 @@ import {
   prepareMetaRecordForServing,
   readValidatedMetaRecord,
   writeMetaRecord
-} from './meta-record.js'
+} from '../record/meta-record.js'
 import { createEntryByEntryTransform, createKeySpaceView, runTransform, type StateTransformTask } from './transform.js'
 import { mountCollections } from '../collections/catalog.js'
 import { createCollectionViews } from '../collections/collection-view.js'

@@ -8,7 +8,7 @@
 import { InstarError, isSameJson, messageOf, omitUndefined, type CollectionCatalog, type StateMeta } from '@instar/core'
 import { formatStateKey } from '../build/entry-converter.js'
 import { createDuplicateError } from '../build/index-mapping.js'
-import { NewStateAccessForTransform, OldStateAccessForTransform } from '../build/transform-access.js'
+import { NewStateAccessForTransform, OldStateAccessForTransform } from '../state/transform-access.js'
 import { mapKeySpacesToCode, type LoadedCode } from '../code/load-code.js'
 import {
   addIndexesToCatalog,
@@ -33,8 +33,8 @@ import { markStatesWithUniqueWrites } from '../state/set-aside.js'
 import { toPrefixKeyRange } from '../state/view.js'
 import { byteKeyToBuffer, type ByteKey } from '../state/write-layer.js'
 import { deleteSubscriptionHistoryIds } from '../watch/history-ids.js'
-import type { InPlaceChange, StateVersionChange } from './changes.js'
-import { writeMetaRecord, type HostDatabaseContext } from './meta-record.js'
+import type { InPlaceChange, StateVersionChange } from '../record/changes.js'
+import { writeMetaRecord, type HostDatabaseContext } from '../record/meta-record.js'
 import { runTransform } from './transform.js'
 
 export interface CollectionsInit extends HostDatabaseContext, Pick<HostRuntimeInit, 'onProgress'> {

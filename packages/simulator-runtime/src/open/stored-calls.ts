@@ -40,8 +40,8 @@ import { WriteLayer } from '../state/write-layer.js'
 import { TimerTable } from '../timers/timer-table.js'
 import { withConvertedCall } from '../timers/timer.js'
 import type { TimerManager } from '../timers/timers.js'
-import type { StateVersionChange } from './changes.js'
-import type { HostDatabaseContext } from './meta-record.js'
+import type { StateVersionChange } from '../record/changes.js'
+import type { HostDatabaseContext } from '../record/meta-record.js'
 
 /**
  * Converts the stored calls before a change of the state's version is recorded. It is idempotent. Only a rollback that keeps the writes of

@@ -1,5 +1,5 @@
 import { InstarError, messageOf, type StateMeta } from '@instar/core'
-import { OldStateAccessForTransform } from '../build/transform-access.js'
+import { OldStateAccessForTransform } from '../state/transform-access.js'
 import { LazyStateEntry } from '../build/state-mapping.js'
 import { formatStateKey } from '../build/entry-converter.js'
 import type { FacadeCode } from '../code/facade.js'
@@ -11,7 +11,7 @@ import {
   toStateDatabaseError
 } from '../state/database.js'
 import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/key-spaces.js'
-import type { StateVersionChange } from '../open/changes.js'
+import type { StateVersionChange } from '../record/changes.js'
 import { createKeySpaceView } from '../open/transform.js'
 import type { ByteKey } from '../state/write-layer.js'
 import { iterateEntriesExcept, iterateEntryChunks } from '../state/merged-entries.js'

@@ -41,11 +41,11 @@ import { WriteLayer } from '../state/write-layer.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
 import { toPrefixKeyRange } from '../state/view.js'
 import { deleteSubscriptionHistoryIds } from '../watch/history-ids.js'
-import { NewStateAccessForTransform } from '../build/transform-access.js'
+import { NewStateAccessForTransform } from '../state/transform-access.js'
 import { findInPlaceCode } from '../build/in-place-mapping.js'
 import { indexSpacesOf, type IndexSpaces } from '../collections/catalog.js'
 import type { InPlaceCode } from '../conversion/layout.js'
-import { beginConversion, findConversionToUndo, nameNewIndexes, undoConversion } from '../conversion/records.js'
+import { beginConversion, findConversionToUndo, nameNewIndexes, undoConversion } from './conversion-records.js'
 
 /** The names of the key spaces that an upgrade fills: one for the new object, and one for the simulation object of the old version. */
 export interface NewKeySpaces {

@@ -1,8 +1,8 @@
-import type { StateDatabase } from '../state/database.js'
-import type { EntryChunkIterator, StateAccess } from '../state/access.js'
-import { byteKeyToBuffer, WriteLayer, type ByteKey, type ByteKeyRange } from '../state/write-layer.js'
-import { iterateEntriesExcept, iterateMergedEntries, iterateStoredEntries } from '../state/merged-entries.js'
-import { writeBatchSynced } from '../state/store.js'
+import type { StateDatabase } from './database.js'
+import type { EntryChunkIterator, StateAccess } from './access.js'
+import { byteKeyToBuffer, WriteLayer, type ByteKey, type ByteKeyRange } from './write-layer.js'
+import { iterateEntriesExcept, iterateMergedEntries, iterateStoredEntries } from './merged-entries.js'
+import { writeBatchSynced } from './store.js'
 
 /** Flush to disk when this many bytes are buffered, so that a large state never has to fit into memory. */
 const batchBytesMax = 1024 * 1024

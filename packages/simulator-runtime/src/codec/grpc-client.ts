@@ -1,6 +1,6 @@
 import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2'
 import type { Duplex } from 'node:stream'
-import { callPayloadBytesMax } from '../codec/codec.js'
+import { callPayloadBytesMax } from './codec.js'
 import {
   extractGrpcStatus,
   frameGrpcMessage,
@@ -8,7 +8,7 @@ import {
   grpcHealthPath,
   loadHttp2Module,
   readGrpcMessage
-} from '../codec/grpc-wire.js'
+} from './grpc-wire.js'
 import type { GrpcStatus } from '../contract/grpc.js'
 
 /** The response to a unary gRPC call. */

@@ -5,7 +5,7 @@ import { indexSpacesOf, nameMissingIndexes, updateCatalog, type IndexSpaces } fr
 import { listIndexDefinitions, type CollectionTypes } from '../collections/collection-type.js'
 import { computeIndexId, type IndexDefinition } from '../collections/indexes.js'
 import { createKeySpaceNameGenerator } from '../state/key-spaces.js'
-import type { InPlaceCode } from './layout.js'
+import type { InPlaceCode } from '../conversion/layout.js'
 
 /** The upgrade to one version. */
 export interface ConvertingUpgrade extends CodeRef {
