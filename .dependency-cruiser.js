@@ -56,6 +56,9 @@ const arrows = {
 }
 
 const pure = '^packages/(core|scheduler|planner)/src/'
+// The rules on the host's engine read the built files of the runtime, because those files have no imports of types.
+const runtime = '^packages/simulator-runtime/dist/'
+const entriesWithoutEngine = '(index|peer|codec/index|web/index)[.](js|d[.]ts)$'
 const among = names => `^packages/(${names.join('|')})/`
 
 export default {
@@ -87,6 +90,31 @@ export default {
       severity: 'error',
       from: { path: '^packages/node/src/(index|control)[.]ts$' },
       to: { path: 'node_modules/tuf-js/', reachable: true }
+    },
+    {
+      name: 'only-the-host-loads-the-engine',
+      comment: "The peer's process runs no author's code. Import from @instar/simulator-runtime/peer.",
+      severity: 'error',
+      from: { path: '^packages/(driver|program|host|gateway|node)/src/', pathNot: '^packages/host/src/child/' },
+      to: { path: runtime, pathNot: `${runtime}${entriesWithoutEngine}` }
+    },
+    {
+      name: 'host-process-stays-apart',
+      comment: "The files in child/ load the engine, so only the host's own process may import them.",
+      severity: 'error',
+      from: { path: '^packages/host/src/', pathNot: '^packages/host/src/child/' },
+      to: { path: '^packages/host/src/child/' }
+    },
+    {
+      name: 'entries-without-the-engine',
+      comment: "Peers and authors' bundles load this entry point. Move the part that it needs out of the engine.",
+      severity: 'error',
+      from: { path: `${runtime}${entriesWithoutEngine}` },
+      to: {
+        path: `${runtime}(host-runtime[.]js|(build|call|code|conversion|open|rehearse)/)`,
+        pathNot: `${runtime}code/(call-errors|config-resolver|upgrade-errors)[.]js$`,
+        reachable: true
+      }
     },
     {
       name: 'no-deep-imports',
@@ -121,12 +149,12 @@ export default {
       name: 'resolvable',
       comment: 'The import cannot be resolved: a file or dependency is missing, or a package is not built yet.',
       severity: 'error',
-      from: {},
+      from: { pathNot: runtime },
       to: { couldNotResolve: true }
     }
   ],
   options: {
-    doNotFollow: { path: ['node_modules', '/dist/'] },
+    doNotFollow: { path: ['node_modules', '(?<!^packages/simulator-runtime)/dist/', '/dist/.*[.]d[.]ts$'] },
     exclude: { path: '^packages/[^/]+/dist/[^/]+[.]tsbuildinfo$' },
     tsPreCompilationDeps: true,
     tsConfig: { fileName: 'tsconfig.json' },

@@ -138,7 +138,7 @@ describe('imports between packages', () => {
     expect(await cruise(Object.fromEntries(filesOf(['node', 'core'])))).toMatchObject({ code: 0 })
   })
 
-  test('are refused from sources, in cycles of files, types or folders, and for I/O in core', async () => {
+  test('are refused from sources, in cycles of files, types or folders, for I/O in core, and for the engine in a peer', async () => {
     const { output } = await cruise({
       [index('node')]: "export * from '../../core/src/index.js'\n",
       [index('core')]: "export * from 'node:fs'\n",
@@ -146,12 +146,22 @@ describe('imports between packages', () => {
       'packages/core/src/b.ts': "import type { A } from './a.js'\nexport interface B { a: A }\n",
       'packages/rpc/src/a/high.ts': "export * from '../b/middle.js'\n",
       'packages/rpc/src/b/middle.ts': "export * from '../a/low.js'\n",
-      'packages/rpc/src/a/low.ts': 'export {}\n'
+      'packages/rpc/src/a/low.ts': 'export {}\n',
+      [index('program')]: "import '../../simulator-runtime/dist/host.js'\n",
+      [index('host')]: "import './child/child.js'\n",
+      'packages/host/src/child/child.ts': '',
+      'packages/simulator-runtime/dist/host.js': '',
+      'packages/simulator-runtime/dist/peer.js': "import './record/changes.js'\n",
+      'packages/simulator-runtime/dist/record/changes.js': "import '../call/command.js'\n",
+      'packages/simulator-runtime/dist/call/command.js': ''
     })
     expect(output).toContain(`no-deep-imports: ${index('node')}`)
     expect(output).toContain(`pure: ${index('core')}`)
     expect(output).toContain('no-cycles: packages/core/src/a.ts')
     expect(output).toContain('no-folder-cycles: packages/rpc/src/a')
+    expect(output).toContain(`only-the-host-loads-the-engine: ${index('program')}`)
+    expect(output).toContain(`host-process-stays-apart: ${index('host')}`)
+    expect(output).toContain('entries-without-the-engine: packages/simulator-runtime/dist/peer.js')
   })
 })
 

@@ -1,7 +1,7 @@
 import { cp, readFile, writeFile } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { dirname } from 'node:path'
-import { callGrpcUnary, startGrpcSession } from '@instar/simulator-runtime/host'
+import { callGrpcUnary, startGrpcSession } from '@instar/simulator-runtime/peer'
 import { expect, test } from 'vitest'
 import { exampleModule } from '../fixtures/modules.js'
 import { needs } from '../fixtures/needs.js'

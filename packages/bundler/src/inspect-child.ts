@@ -1,11 +1,7 @@
 import { dirname, isAbsolute, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
-import {
-  describeFailureOfConfinedCode,
-  installSourceMappedStackTraces,
-  lockDown
-} from '@instar/sandbox/confinement'
+import { describeFailureOfConfinedCode, installSourceMappedStackTraces, lockDown } from '@instar/sandbox/confinement'
 import { extractModuleMetadata, type ModuleInspectionReply, type ModuleMetadata } from './module-metadata.js'
 
 /** Imports a module and summarizes its default export. Runs in the child process that `inspectModule` starts. */

@@ -9,7 +9,7 @@ import type {
 } from '@instar/core'
 import type { CallHeader, Cancellation } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import type { FacadeDescription } from '@instar/simulator-runtime/peer'
 import type { StateRehearsalRequest, StateRehearsalResult } from './state-rehearsal.js'
 import type { SwitchOptions, SwitchResult } from './switch.js'
 

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { symlinkSafeFs } from '@instar/disk'
 import { copyDatabase } from '@instar/disk/level'
-import { checkpointsFolderName, writeStateMarkerFile } from '@instar/simulator-runtime/host'
+import { checkpointsFolderName, writeStateMarkerFile } from '@instar/simulator-runtime/peer'
 
 /** Copies the database of a state directory, and its checkpoints, into an existing folder. Call it while no process writes to them. */
 export async function copyStateDatabases(from: string, to: string): Promise<void> {

@@ -7,7 +7,7 @@ import {
   type StateMeta,
   type StoredStateVersion
 } from '@instar/core'
-import { BackgroundThrottle, createDamagedStateFileError, readStateMeta } from '@instar/simulator-runtime/host'
+import { BackgroundThrottle, createDamagedStateFileError, readStateMeta } from '@instar/simulator-runtime/peer'
 import type { Logger } from 'pino'
 import { TableVerifier } from '@instar/disk/level'
 

@@ -1,5 +1,5 @@
 import { InstarError, messageOf, type StateMeta, type SwitchStage } from '@instar/core'
-import { findDiskOrSystemError, type TwinBuildProgress } from '@instar/simulator-runtime/host'
+import { findDiskOrSystemError, type TwinBuildProgress } from '@instar/simulator-runtime/peer'
 
 export interface SwitchOptions {
   /** Cancels the switch. It has no effect once the state has the new version. */

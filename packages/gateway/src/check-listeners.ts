@@ -10,7 +10,7 @@ import { connect } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
 import { isServerErrorStatus, messageOf, omitUndefined } from '@instar/core'
 import { httpStatusByGrpcStatus } from '@instar/simulator-runtime/codec'
-import { requestGrpcHealth } from '@instar/simulator-runtime/host'
+import { requestGrpcHealth } from '@instar/simulator-runtime/peer'
 import { selfCheckHeaderValue } from './http/headers.js'
 import type { HttpSettings } from './http/settings.js'
 

@@ -9,7 +9,7 @@ import {
   type PeerState,
   type VersionLog
 } from '@instar/core'
-import { encodeNetworkMembers, type MemberWithGroups } from '@instar/simulator-runtime/host'
+import { encodeNetworkMembers, type MemberWithGroups } from '@instar/simulator-runtime/peer'
 
 export interface MemberListWatcherInit {
   readonly state: () => Pick<PeerState, 'config' | 'log' | 'roster'> & { readonly isLoadingRoster?: boolean }

@@ -10,7 +10,7 @@ import {
 } from '@instar/core'
 import type { HostManager } from '@instar/host'
 import { encodeValue } from '@instar/simulator-runtime/codec'
-import { runningRevisionPlaceholder, timerLimits, type TimerInfo } from '@instar/simulator-runtime/host'
+import { runningRevisionPlaceholder, timerLimits, type TimerInfo } from '@instar/simulator-runtime/peer'
 import type { Logger } from 'pino'
 
 /** The parts of a peer's engine that determine which versions the peer serves. */

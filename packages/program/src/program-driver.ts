@@ -40,7 +40,7 @@ import {
   toDriverError
 } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { collectProgramConfigValidators, ConfigResolver } from '@instar/simulator-runtime/host'
+import { collectProgramConfigValidators, ConfigResolver } from '@instar/simulator-runtime/peer'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import { ExecManager, prepareStateForExec, selectProcessPlan } from './exec.js'

@@ -6,7 +6,7 @@
 
 import { defaultModuleBundleId, type HostPlan, type StateMeta } from '@instar/core'
 import type { ModuleHost, ServedHostPlan, SwitchOptions } from '@instar/driver'
-import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import type { FacadeDescription } from '@instar/simulator-runtime/peer'
 import { withProgramPort, type RunningProgram } from './processes/program-runner.js'
 import { hasTranslators } from './switch/state-record.js'
 

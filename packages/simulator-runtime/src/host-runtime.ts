@@ -56,7 +56,6 @@ import { estimateStateSizeBytes, listOldStatesWithSizes } from './state/state-si
 import { planIndexPreparation, planStatePreparation, UpgradeStatePreparation } from './build/state-preparation.js'
 import { ProgramClient } from './call/program-client.js'
 import { WrittenKeyLog } from './build/written-keys.js'
-import { findInPlaceCode } from './build/in-place-mapping.js'
 import { ConvertingDatabase } from './conversion/converting-database.js'
 import { listPreservedResults, type PreservedResult } from './rehearse/preserved-results.js'
 import { WriteLayer } from './state/write-layer.js'
@@ -67,6 +66,7 @@ import { planInPlaceSwitch } from './record/in-place-switch.js'
 import { listStatesToSetAside } from './state/set-aside.js'
 import { convertAnyVersionTimers } from './open/stored-calls.js'
 import { maintainsListedIndexes } from './open/reconcile-collections.js'
+import { findInPlaceCode } from './record/changes.js'
 
 /**
  * Runs the object and its simulation objects. It contains no sockets and no code for talking to the parent process. Call `load`, then

@@ -36,12 +36,8 @@ export { encodeNetworkMembers, MembershipSnapshot, placeholderPeerId, type Class
 export { isUnawaitedCallError, suppressUnhandledCallRejection } from './call/pending-flow-calls.js'
 export { assertValidQueuedCall, createContractStub, wrapPeerCallError } from './call/peer-calls.js'
 export { mountCollections, nameMissingIndexes, type MountedCollection } from './collections/catalog.js'
-export {
-  compileCollections,
-  listIndexDefinitions,
-  type CollectionType,
-  type CollectionTypes
-} from './collections/collection-type.js'
+export { compileCollections, type CollectionType, type CollectionTypes } from './collections/collection-type.js'
+export { listIndexDefinitions } from './collections/catalog.js'
 export {
   createCollectionViews,
   createUntypedStateView,

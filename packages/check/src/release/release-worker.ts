@@ -1,11 +1,7 @@
 // The confined process that checks one release for `checkRelease`.
 
 import { once } from 'node:events'
-import {
-  describeFailureOfConfinedCode,
-  describeForbiddenActions,
-  lockDown
-} from '@instar/sandbox/confinement'
+import { describeFailureOfConfinedCode, describeForbiddenActions, lockDown } from '@instar/sandbox/confinement'
 import { isUnawaitedCallError } from '@instar/simulator-runtime/internal'
 import type { ReleaseWorkerInit } from './check-release.js'
 import { prepareRelease, runReleaseCheck, type ReleaseVerdict } from './release-checker.js'

@@ -1,6 +1,6 @@
 import { unescape } from 'node:querystring'
 import { buildRoutePathPattern } from '@instar/simulator-runtime/codec'
-import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import type { FacadeDescription } from '@instar/simulator-runtime/peer'
 
 type DescribedMethod = FacadeDescription['methods'][number]
 

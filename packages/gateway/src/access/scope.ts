@@ -6,7 +6,7 @@ import {
   openSessionMethodName,
   routeArgumentToHttpRequest
 } from '@instar/simulator-runtime/codec'
-import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import type { FacadeDescription } from '@instar/simulator-runtime/peer'
 import { ContractRoutes, type RoutedMethod } from './contract-routes.js'
 
 // Decides what a token may call. The peer checks this before the call reaches the host process or the program.

@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream } from 
 import type { Socket } from 'node:net'
 import { CallError, InFlightMap } from '@instar/core'
 import { grpcHealthPath, loadHttp2Module } from '@instar/simulator-runtime/codec'
-import { http2SessionMegabytesMax } from '@instar/simulator-runtime/host'
+import { http2SessionMegabytesMax } from '@instar/simulator-runtime/peer'
 import type { CallerAuthenticator } from '../access/access.js'
 import type { DispatcherInit } from '../http/delivery.js'
 import type { Http2Connection, RequestAdmitter } from '../http/listener.js'

@@ -8,7 +8,7 @@ import {
   httpStatusByGrpcStatus,
   readGrpcMessage
 } from '@instar/simulator-runtime/codec'
-import { startGrpcSession } from '@instar/simulator-runtime/host'
+import { startGrpcSession } from '@instar/simulator-runtime/peer'
 import { ContractRoutes, type RoutedMethod } from '../access/contract-routes.js'
 import {
   createProgramNotRunningError,

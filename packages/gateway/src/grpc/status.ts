@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2'
 import { CallError } from '@instar/core'
 import type { CallOutcome } from '@instar/rpc'
 import { extractGrpcStatus, toGrpcTrailers, type GrpcStatus } from '@instar/simulator-runtime/codec'
-import { classifyOutgoingCallError } from '@instar/simulator-runtime/host'
+import { classifyOutgoingCallError } from '@instar/simulator-runtime/peer'
 import { findHeaderValue, neverForwardedHeaders } from '../http/headers.js'
 import { toProblemResponse, type HttpRejection } from '../http/problem.js'
 

@@ -1,5 +1,5 @@
 import { CallError, type RoutingTable, type VersionRoute } from '@instar/core'
-import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import type { FacadeDescription } from '@instar/simulator-runtime/peer'
 import { filterByFingerprint } from '@instar/simulator-runtime/web'
 import type { RequestHead } from './request-head.js'
 

@@ -1,7 +1,7 @@
 import { createServer, ServerResponse, type IncomingMessage, type Server } from 'node:http'
 import type { Socket } from 'node:net'
 import { CallError, errorCodeOf, InFlightMap, messageOf, type Token, toCallerName } from '@instar/core'
-import { classifyOutgoingCallError } from '@instar/simulator-runtime/host'
+import { classifyOutgoingCallError } from '@instar/simulator-runtime/peer'
 import type { MemberConnection } from '../member-connection.js'
 import { limitConnections, type ServerConnectionLimiter } from './connection-limiter.js'
 import { parseListenAddress, startListening } from './listen-address.js'

@@ -19,7 +19,7 @@ import {
   type RpcCallerInit
 } from '@instar/rpc'
 import { commitStatusMethodName, openSession, openSessionMethodName } from '@instar/simulator-runtime/codec'
-import { type OutgoingCall } from '@instar/simulator-runtime/host'
+import { type OutgoingCall } from '@instar/simulator-runtime/peer'
 import type { Subscribe } from './watch/subscription.js'
 import { ChannelSubscriptions } from './channel-subscriptions.js'
 import type { Router } from './router.js'

@@ -13,7 +13,7 @@ import {
 import type { ServiceCallTarget } from '@instar/driver'
 import type { CallHeader, Cancellation } from '@instar/rpc'
 import { commitStatusMethodName, contractMethodName, encodeValue } from '@instar/simulator-runtime/codec'
-import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import type { FacadeDescription } from '@instar/simulator-runtime/peer'
 import { hopsMax, type CallStatistics } from './call-statistics.js'
 import type { WaitingCallLog } from './waiting-calls.js'
 import { assertCallInScope } from '../access/scope.js'

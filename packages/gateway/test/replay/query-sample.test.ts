@@ -1,6 +1,6 @@
 import type { HostCallHeader } from '@instar/driver'
 import { encodeValue } from '@instar/simulator-runtime/codec'
-import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import type { FacadeDescription } from '@instar/simulator-runtime/peer'
 import { expect, it } from 'vitest'
 import { RecentQuerySampler } from '../../src/replay/query-sample.js'
 

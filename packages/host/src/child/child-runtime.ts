@@ -1,13 +1,13 @@
 import { rm } from 'node:fs/promises'
 import { pathToFileURL } from 'node:url'
 import { messageOf, type CodeRef, createThrottle } from '@instar/core'
+import { HostRuntime } from '@instar/simulator-runtime/host'
 import {
   type CompletedOutgoingCall,
   createDamagedStateFileError,
-  HostRuntime,
   type HostRuntimeInit,
   type HostStartupProgress
-} from '@instar/simulator-runtime/host'
+} from '@instar/simulator-runtime/peer'
 import { readLevelManifest } from '@instar/disk/level'
 import {
   debugCallTimeoutMs,

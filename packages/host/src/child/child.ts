@@ -14,14 +14,12 @@ import { Channel, enableBufferGc, SocketTransport, type CallHandler } from '@ins
 import { disableNetworkAccess, installSourceMappedStackTraces } from '@instar/sandbox/confinement'
 import {
   exceptionChannel,
-  type FacadeDescription,
   type HostRuntime,
   isUnawaitedCallError,
-  type OutgoingCall,
-  type SimulationObjectFailure,
   trackClockReads,
   TransformRehearsal
 } from '@instar/simulator-runtime/host'
+import type { FacadeDescription, OutgoingCall, SimulationObjectFailure } from '@instar/simulator-runtime/peer'
 import { serveEnvelopedCall } from '../protocol/envelope.js'
 import { createRedactor, killHostAndHelpers, type Redactor } from '@instar/sandbox'
 import { buildRuntimeOptions, createHostRuntime, warmUpStorage, type RuntimeHooks } from './child-runtime.js'

@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto'
 import { CallError } from '@instar/core'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
-import type { EncodedCallResult, HttpExchange } from '@instar/simulator-runtime/host'
+import type { EncodedCallResult, HttpExchange } from '@instar/simulator-runtime/peer'
 import { withCacheHeaders } from './cache-headers.js'
 
 // When the peer passes an HTTP call to its host process, it wraps the call in an envelope that carries the HTTP headers. The arguments are

@@ -9,6 +9,7 @@ import type {
   DeadLetterSelection,
   DeadLetterStats,
   DueTimers,
+  EntryReplayResult,
   FacadeDescription,
   HostRuntimeInit,
   InPlaceSwitchResult,
@@ -23,10 +24,9 @@ import type {
   TimerControl,
   TimerInfo,
   TimerSelection,
-  TransformRehearsal,
   TransformRehearsalResult,
   TwinBuildProgress
-} from '@instar/simulator-runtime/host'
+} from '@instar/simulator-runtime/peer'
 import type { OutgoingCallCounts, SwitchStageDetail } from '@instar/driver'
 
 // A peer and its host process use two connections: Node's IPC channel for the requests and events below, and a socket for calls.
@@ -66,7 +66,7 @@ export interface HostRequests {
   /** Runs all transforms on a copy of the state. */
   rehearse: Request<DataCountRequest | undefined, TransformRehearsalResult, SwitchStageReport>
   /** Passes a sample of the entries of a copy of the state to the new version's `readEntry`, the author's check of a stored entry. */
-  replayEntries: Request<StateSampleLimits, Awaited<ReturnType<TransformRehearsal['replay']>>>
+  replayEntries: Request<StateSampleLimits, EntryReplayResult & Pick<TransformRehearsalResult, 'stateVersion'>>
   /** Lists the methods whose results the upgrade step to the given version must preserve. */
   listPreservedResults: Request<number, readonly PreservedResult[]>
   /** Refuses new calls and waits for running calls. Interrupts calls that are still running after the given number of milliseconds. */

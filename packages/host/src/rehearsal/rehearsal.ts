@@ -21,7 +21,7 @@ import {
   type SwitchOptions
 } from '@instar/driver'
 import type { SharedNamespaces } from '@instar/sandbox'
-import { toStateDatabaseError, type EntryReplayResult, type StateSampleLimits } from '@instar/simulator-runtime/host'
+import { toStateDatabaseError, type EntryReplayResult, type StateSampleLimits } from '@instar/simulator-runtime/peer'
 import { buildNodePermissionArguments } from '../supervisor/confinement.js'
 import type { HostProcessInit } from '../supervisor/host-child.js'
 import { toModuleKey } from '../protocol/host-protocol.js'

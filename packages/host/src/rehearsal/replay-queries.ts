@@ -20,7 +20,7 @@ import {
   type StateRehearsalResult
 } from '@instar/driver'
 import { startCpuMeter } from '@instar/sandbox'
-import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import type { FacadeDescription } from '@instar/simulator-runtime/peer'
 import type { HostProcess } from '../supervisor/host-process.js'
 import {
   copyStateToFolder,

@@ -1,5 +1,5 @@
 import { type CallError, type CallErrorCode, omitUndefined, setAndEvictOldest } from '@instar/core'
-import type { FacadeDescription, SimulationObjectFailure } from '@instar/simulator-runtime/host'
+import type { FacadeDescription, SimulationObjectFailure } from '@instar/simulator-runtime/peer'
 import { toDisplayedVersion, type HostExitDiagnosis } from './host-exit-diagnosis.js'
 import type { HostCallHeader } from '@instar/driver'
 import type { HostProcess } from './host-process.js'

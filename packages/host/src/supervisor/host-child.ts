@@ -4,7 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { type CodeRef, type HostPlan, InstarError, messageOf, omitUndefined } from '@instar/core'
 import { Channel, SocketTransport, type CallHandler } from '@instar/rpc'
-import type { HostRuntimeInit } from '@instar/simulator-runtime/host'
+import type { HostRuntimeInit } from '@instar/simulator-runtime/peer'
 import type { Logger } from 'pino'
 import {
   forEachStreamLine,

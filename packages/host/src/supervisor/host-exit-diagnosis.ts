@@ -1,5 +1,5 @@
 import { extractErrorLine, formatHintToRaiseTimeout, type HostPlan } from '@instar/core'
-import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import type { FacadeDescription } from '@instar/simulator-runtime/peer'
 import {
   didExitWithFullHeap,
   type HostProcessExit,

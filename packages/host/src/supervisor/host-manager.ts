@@ -17,7 +17,7 @@ import {
   openSessionMethodName,
   outboxSessionArguments
 } from '@instar/simulator-runtime/codec'
-import type { FacadeDescription, TwinBuildProgress } from '@instar/simulator-runtime/host'
+import type { FacadeDescription, TwinBuildProgress } from '@instar/simulator-runtime/peer'
 import { toRequestEnvelope } from '../protocol/envelope.js'
 import { CallGate } from './call-gate.js'
 import { defaultCallQueueLimits } from './call-queue.js'

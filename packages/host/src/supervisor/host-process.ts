@@ -23,7 +23,7 @@ import type {
   TimerControl,
   TransformRehearsalResult,
   TwinBuildProgress
-} from '@instar/simulator-runtime/host'
+} from '@instar/simulator-runtime/peer'
 import { createRedactor, type Redactor } from '@instar/sandbox'
 import { HostChildProcess, hostCloseTimeoutMs, type HostProcessInit } from './host-child.js'
 import { toModuleKey, type HostMetrics, type HostRequests } from '../protocol/host-protocol.js'

@@ -1,6 +1,6 @@
 import { InstarError, messageOf, omitUndefined, type HostPlan, type StateMeta, type SwitchStage } from '@instar/core'
 import { SwitchStageTimer, toDriverError, type SwitchOptions, type SwitchResult } from '@instar/driver'
-import { pauseToWorkRatioMax } from '@instar/simulator-runtime/host'
+import { pauseToWorkRatioMax } from '@instar/simulator-runtime/peer'
 import type { Logger } from 'pino'
 import type { CallGate } from './call-gate.js'
 import type { HostProcess } from './host-process.js'

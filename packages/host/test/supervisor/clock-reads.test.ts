@@ -1,5 +1,5 @@
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
-import type { WatchedQueryResult } from '@instar/simulator-runtime/host'
+import type { WatchedQueryResult } from '@instar/simulator-runtime/peer'
 import { expect, test } from 'vitest'
 import { manager, neverAbortedSignal, startHost, useWatchedHost } from '../watched-host.js'
 

@@ -1,5 +1,5 @@
 import type { HostPlan, SimulationPlan } from '@instar/core'
-import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import type { FacadeDescription } from '@instar/simulator-runtime/peer'
 import { describe, expect, it } from 'vitest'
 import {
   diagnoseHostExit,

@@ -28,7 +28,7 @@ import {
   markRestoredCallsAsPossiblyDelivered,
   readStateMeta,
   resetSubscriptionHistory
-} from '@instar/simulator-runtime/host'
+} from '@instar/simulator-runtime/peer'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { readStoredOperatorRestrictions } from '../engine/stored-stops.js'
 import { assertDriverPresent, type DriverOptions, loadServiceFiles, maybeLoadProgramDriver } from '../plugins.js'

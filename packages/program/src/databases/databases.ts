@@ -27,7 +27,7 @@ import {
 } from '@instar/core'
 import { removeDirectory, replaceFileAtomically, syncPath } from '@instar/disk'
 import { createRedactor, describeProcessExit, type RunningCommand } from '@instar/sandbox'
-import { toStateDatabaseError } from '@instar/simulator-runtime/host'
+import { toStateDatabaseError } from '@instar/simulator-runtime/peer'
 import { findStateFolder, snapshotPathOf, statePartListPathOf } from '../files/directories.js'
 import { getInheritedEnvironment, selectDeclaredConfig } from '../launch/command-line.js'
 import type { ProgramJob } from '../launch/environment.js'

@@ -16,7 +16,7 @@ import {
   writeFolderClaim
 } from '@instar/driver/files'
 import { findContainerMountConflict, findOpenFileInside } from '@instar/sandbox'
-import { readStateMeta } from '@instar/simulator-runtime/host'
+import { readStateMeta } from '@instar/simulator-runtime/peer'
 import { describeUnrestorableEntry } from './attributes.js'
 import { DirectoryCopy } from './copy-directory.js'
 import { findDataFolderOccupant, setDataFolderOccupant } from './directories.js'

@@ -37,7 +37,7 @@ import {
 } from '@instar/driver/files'
 import { findContainerMountConflict, isSubordinateId } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { listSetAsideData, type SetAsideData } from '@instar/simulator-runtime/host'
+import { listSetAsideData, type SetAsideData } from '@instar/simulator-runtime/peer'
 import { setFilesAsideDeduplicated } from './aside.js'
 import {
   discardPendingSnapshot,

@@ -10,7 +10,7 @@ import {
 import type { ProgramFailureOutput } from '@instar/driver'
 import { dataFolderOf, syncChangedEntries } from '@instar/driver/files'
 import type { ProcessExit, RunningCommand } from '@instar/sandbox'
-import { toStateBuildError, toStateDatabaseError } from '@instar/simulator-runtime/host'
+import { toStateBuildError, toStateDatabaseError } from '@instar/simulator-runtime/peer'
 import type { ProgramEnvironment, ProgramJob } from './environment.js'
 
 /** Returns the name of a job's process for use in messages, or undefined if the program has only one process. */

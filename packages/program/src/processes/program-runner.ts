@@ -14,7 +14,7 @@ import {
   type ProgramPlan
 } from '@instar/core'
 import { type BoundEndpoint, ProgramGate, type ServiceExit, usesSecondaryPorts } from '@instar/driver'
-import { toStateDatabaseError } from '@instar/simulator-runtime/host'
+import { toStateDatabaseError } from '@instar/simulator-runtime/peer'
 import { ProgramDatabases } from '../databases/databases.js'
 import {
   isStateInDataFolder,

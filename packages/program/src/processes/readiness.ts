@@ -17,7 +17,7 @@ import {
 } from '@instar/core'
 import type { BoundEndpoint } from '@instar/driver'
 import { describeProcessExit, type RunningCommand } from '@instar/sandbox'
-import { requestGrpcHealth } from '@instar/simulator-runtime/host'
+import { requestGrpcHealth } from '@instar/simulator-runtime/peer'
 import { innerPortOf, loopback } from '../network/ports.js'
 
 interface CheckedEndpoint extends BoundEndpoint {

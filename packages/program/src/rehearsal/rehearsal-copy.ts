@@ -12,7 +12,7 @@ import {
 } from '@instar/driver'
 import type { OverlayLayers } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { pickMetaOfCurrentState } from '@instar/simulator-runtime/host'
+import { pickMetaOfCurrentState } from '@instar/simulator-runtime/peer'
 import type { Logger } from 'pino'
 import { findStateFolder } from '../files/directories.js'
 import { ProgramRunner } from '../processes/program-runner.js'

@@ -34,7 +34,7 @@ import {
 } from '@instar/driver'
 import { dataFolderOf, findFolderBinding, snapshotStoreOf } from '@instar/driver/files'
 import { createRedactor, type OverlayLayers } from '@instar/sandbox'
-import { toRollbackRehearsalError } from '@instar/simulator-runtime/host'
+import { toRollbackRehearsalError } from '@instar/simulator-runtime/peer'
 import { countFolderDifferences } from '../files/compare-folders.js'
 import { discardPendingSnapshot } from '../files/data-folder.js'
 import { snapshotPathOf } from '../files/directories.js'

@@ -25,7 +25,7 @@ import {
   collectReferencedKeySpaces,
   listStatesToSetAside,
   markStatesWithUniqueWrites
-} from '@instar/simulator-runtime/host'
+} from '@instar/simulator-runtime/peer'
 import { assertDiskSpaceForUpgradeRetry } from '../files/aside.js'
 import type { StateMoveRequest } from '../files/data-folder.js'
 import type { ProgramEnvironment, ProgramJob } from '../launch/environment.js'

@@ -10,7 +10,7 @@ import {
   exportStateForOperator,
   listOldStatesWithSizes,
   listStatesToSetAside
-} from '@instar/simulator-runtime/host'
+} from '@instar/simulator-runtime/peer'
 import { setFilesAsideDeduplicated } from '../files/aside.js'
 import { discardPendingSnapshot, isDataFolderLarge } from '../files/data-folder.js'
 import { deduplicateSetAsideFiles } from '../files/deduplicate-aside.js'

@@ -10,7 +10,7 @@ import {
   type HostDatabaseContext,
   type StateVersionChange,
   type StoredMetaRecord
-} from '@instar/simulator-runtime/host'
+} from '@instar/simulator-runtime/peer'
 import { findAdoptedState } from '../files/adopted.js'
 import { createSnapshotDirectory } from '../files/directories.js'
 

@@ -10,7 +10,7 @@ import {
   addFailedVersionToError,
   selectRetainedStateAsRollbackTarget,
   toStateDatabaseError
-} from '@instar/simulator-runtime/host'
+} from '@instar/simulator-runtime/peer'
 import { prepareSandboxes } from '../launch/launch.js'
 import { decideOverlap } from './overlap.js'
 import type { StateRecord } from './state-record.js'

@@ -21,7 +21,7 @@ import {
   selectRetainedStateAsRollbackTarget,
   toStateBuildError,
   type StateVersionChange
-} from '@instar/simulator-runtime/host'
+} from '@instar/simulator-runtime/peer'
 import {
   discardPendingSnapshot,
   listPathsAddedSinceSnapshot,

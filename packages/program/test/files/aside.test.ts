@@ -1,6 +1,6 @@
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
-import { listSetAsideData } from '@instar/simulator-runtime/host'
+import { listSetAsideData } from '@instar/simulator-runtime/peer'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { mountSmallDisk } from '../../../../test/fixtures/small-disk.js'

@@ -18,7 +18,7 @@ import {
   prepareSnapshot,
   takeSnapshot
 } from '../../src/files/data-folder.js'
-import { exportStateForOperator, listSetAsideData, openStateDatabase } from '@instar/simulator-runtime/host'
+import { exportStateForOperator, listSetAsideData, openStateDatabase } from '@instar/simulator-runtime/peer'
 
 const { signal } = new AbortController()
 const secret = 'the key of the peer'

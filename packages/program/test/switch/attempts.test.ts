@@ -1,6 +1,6 @@
 import type { ProgramPlan, StateMeta } from '@instar/core'
 import type { SandboxConfig } from '@instar/sandbox'
-import { listStatesToSetAside } from '@instar/simulator-runtime/host'
+import { listStatesToSetAside } from '@instar/simulator-runtime/peer'
 import { describe, expect, it } from 'vitest'
 import {
   canConsumeDataOutsideSnapshot,

@@ -5,8 +5,7 @@
 //   the entries that have not changed since, unless it needs their rows.
 // - It builds the other collections in the conversion's own key space.
 
-import { messageOf, type ConversionLayout, type HostPlan, type UpgradeStep } from '@instar/core'
-import type { UpgradeStepCode } from '../code/load-code.js'
+import { messageOf, type ConversionLayout } from '@instar/core'
 import { mountCollections, type IndexSpaces } from '../collections/catalog.js'
 import { toCollectionPrefix } from '../collections/indexes.js'
 import type { InPlaceCode } from '../conversion/layout.js'
@@ -31,18 +30,6 @@ interface InPlacePassInit {
   readonly newIndexes: IndexSpaces
   /** Present if a rehearsal has checked all entries, except those with these keys. */
   readonly unchecked?: ReadonlySet<ByteKey> | undefined
-}
-
-/**
- * Returns the code with which a step converts the state in place. Returns `undefined` if the step builds a whole new state. It does so if
- * a rollback returns to the old state as it was, and if a further step follows in the same switch.
- */
-export function findInPlaceCode(
-  { steps, rollback }: HostPlan,
-  step: UpgradeStep,
-  code: UpgradeStepCode | undefined
-): InPlaceCode | undefined {
-  return step.to === steps.at(-1)?.to && rollback?.by !== 'copy' ? code?.inPlace : undefined
 }
 
 /** Lists the key prefixes of the collections that stay in the state with this key prefix. */

@@ -9,11 +9,11 @@ import { BackgroundStateBuild, type BackgroundStateBuildInit } from './backgroun
 import {
   addIndexesToCatalog,
   indexSpacesOf,
+  listIndexDefinitions,
   mountCollections,
   mountIndexes,
   nameMissingIndexes
 } from '../collections/catalog.js'
-import { listIndexDefinitions } from '../collections/collection-type.js'
 import { toCollectionPrefix, type IndexDefinition } from '../collections/indexes.js'
 import type { InPlaceCode } from '../conversion/layout.js'
 import { nameNewIndexes } from '../record/conversion-records.js'

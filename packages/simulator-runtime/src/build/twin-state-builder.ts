@@ -2,16 +2,21 @@ import { messageOf } from '@instar/core'
 import { BackgroundStateBuild } from './background-build.js'
 import type { UpgradeStatePreparationInit } from './state-preparation.js'
 import { createTwinStateMapping } from './state-mapping.js'
-import { formatFacadeName, type Facade, type FacadeCode } from '../code/facade.js'
-import { exceptionChannel } from '../code/call-errors.js'
+import type { Facade, FacadeCode } from '../code/facade.js'
+import { exceptionChannel, formatFacadeName } from '../code/call-errors.js'
 import type { HostRuntimeInit, SimulationObjectFailure } from '../host-types.js'
 import { findDiskOrSystemError, toStateBuildError } from '../state/database.js'
 import { buildInitialState } from './initial-state.js'
 import { putMetaRecord } from '../state/meta.js'
 import { createKeySpaceNameGenerator, toConversionRecordsPrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import type { WriteLayer } from '../state/write-layer.js'
-import { addIndexesToCatalog, mountCollections, nameMissingIndexes, type IndexSpaces } from '../collections/catalog.js'
-import { listIndexDefinitions } from '../collections/collection-type.js'
+import {
+  addIndexesToCatalog,
+  listIndexDefinitions,
+  mountCollections,
+  nameMissingIndexes,
+  type IndexSpaces
+} from '../collections/catalog.js'
 import { withIndexRows } from './index-mapping.js'
 
 export interface TwinStateBuilderInit extends Omit<UpgradeStatePreparationInit, 'log' | 'step' | 'work'> {

@@ -1,10 +1,11 @@
 import { type CallError, InFlightMap } from '@instar/core'
-import { formatFacadeName, type Facade, type FacadeMethod } from '../code/facade.js'
+import type { Facade, FacadeMethod } from '../code/facade.js'
 import {
   createBusyError,
   createDeadlineExceededError,
   createDisallowedError,
-  createUpgradingError
+  createUpgradingError,
+  formatFacadeName
 } from '../code/call-errors.js'
 import type { HostCallRequest } from '../host-types.js'
 import type { SerialCommandQueue } from '../state/command-queue.js'

@@ -11,7 +11,7 @@ import { isGrpcPassThrough, isGrpcStream } from '../contract/grpc.js'
 import type { RouteValidators } from '../contract/route-input.js'
 import type { FacadeDescription, HostCallRequest } from '../host-types.js'
 import { fingerprintContract } from '../web/fingerprint.js'
-import { listIndexDefinitions } from '../collections/collection-type.js'
+import { listIndexDefinitions } from '../collections/catalog.js'
 
 export type ValidatedArgumentsGetter = () => readonly unknown[] | Promise<readonly unknown[]>
 

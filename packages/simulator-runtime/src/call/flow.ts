@@ -10,13 +10,14 @@ import {
   findCurrentFacade,
   validateRequestArguments
 } from './dispatch.js'
-import { formatFacadeName, type Facade, type FacadeMethod } from '../code/facade.js'
+import type { Facade, FacadeMethod } from '../code/facade.js'
 import {
   authorErrorToCallError,
   createBusyError,
   createDeadlineExceededError,
   createDisallowedError,
-  createUpgradingError
+  createUpgradingError,
+  formatFacadeName
 } from '../code/call-errors.js'
 import {
   deduplicateRequest,

@@ -4,9 +4,9 @@ import type { Contract, Method, MethodKind, StubOf } from '../contract/contract.
 import type { HostCallRequest, HostRuntimeInit, OutgoingCall } from '../host-types.js'
 import type { OutboxCall } from '../outbox/outbox-call.js'
 import { validateWithSchema } from '../code/validate.js'
-import { findInheritedCallConverters } from '../code/inherited-calls.js'
-import { formatFacadeName, type Facade, type FacadeCode } from '../code/facade.js'
-import { createOutOfContractError, resolveCalledContract } from '../code/call-errors.js'
+import { findInheritedCallConverters, resolveCalledContract } from '../code/inherited-calls.js'
+import type { Facade, FacadeCode } from '../code/facade.js'
+import { createOutOfContractError, formatFacadeName } from '../code/call-errors.js'
 
 /**
  * The kind of code that is running. Besides the kinds of methods, there are two more. A `shadow` applies another version's command to its

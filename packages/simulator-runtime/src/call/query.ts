@@ -1,13 +1,14 @@
 import { type CallError, InFlightMap } from '@instar/core'
 import type { HostCallRequest } from '../host-types.js'
 import { createVersionNotServedError, validateRequestArguments } from './dispatch.js'
-import { formatFacadeName, type Facade, type FacadeMethod } from '../code/facade.js'
+import type { Facade, FacadeMethod } from '../code/facade.js'
 import {
   authorErrorToCallError,
   createBusyError,
   createDeadlineExceededError,
   createDisallowedError,
-  createUpgradingError
+  createUpgradingError,
+  formatFacadeName
 } from '../code/call-errors.js'
 import type { SerialCommandQueue } from '../state/command-queue.js'
 import type { HostComponents, RequestEnvironment, RequestExecutionInit } from './request-environment.js'

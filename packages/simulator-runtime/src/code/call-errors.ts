@@ -1,6 +1,5 @@
 import { channel } from 'node:diagnostics_channel'
 import {
-  type CalledContract,
   CallError,
   type CallErrorCode,
   type HttpErrorResponse,
@@ -8,9 +7,7 @@ import {
   messageOf,
   omitUndefined
 } from '@instar/core'
-import type { Contract } from '../contract/contract.js'
-import { formatFacadeName, type FacadeCode } from './facade.js'
-import { findInheritedCallConverters } from './inherited-calls.js'
+import type { FacadeCode } from './facade.js'
 import { HttpFailed } from '../definition/call-refusal.js'
 
 /**
@@ -59,28 +56,6 @@ export function createDisallowedError(facade: FacadeCode, method: string, reason
 
 export function createOutOfContractError(facade: FacadeCode, method: string, what: string): CallError {
   return new CallError('OutOfContract', { message: `${formatFacadeName(facade)}, ${method}: ${what}` })
-}
-
-/**
- * Returns how an outgoing call must identify this contract: by its id, and by the version that introduced it.
- * @throws CallError OutOfContract if the code has not declared the contract
- */
-export function resolveCalledContract(facade: FacadeCode, contract: Contract, method: string): CalledContract {
-  const called = facade.calls.get(
-    findInheritedCallConverters(facade, contract) === undefined ? contract : facade.contract
-  )
-  if (called !== undefined) return called
-  const which =
-    contract.name === facade.className
-      ? `another contract of ${contract.name} than its own`
-      : `a contract of ${contract.name}`
-  const place =
-    facade.role === 'object' ? 'defineClass(…, { calls: [contract] })' : 'defineUpgrade({ calls: [contract] })'
-  throw createOutOfContractError(
-    facade,
-    method,
-    `it calls ${which}, but does not declare it: add that contract to ${place}`
-  )
 }
 
 export function createUpgradingError(message: string, executed: 'no' | 'unknown' = 'no'): CallError {
@@ -172,4 +147,9 @@ function extractHttpResponse(thrown: unknown): HttpErrorResponse | undefined {
     // The thrown error cannot be read or serialized as JSON. Omit the HTTP response; the caller still gets `Failed` with the reason.
     return undefined
   }
+}
+
+export function formatFacadeName(facade: FacadeCode): string {
+  const name = `${facade.className} (version ${facade.role === 'object' ? facade.version : facade.revision})`
+  return facade.role === 'object' ? name : `the ${facade.role} simulation object of ${name}`
 }

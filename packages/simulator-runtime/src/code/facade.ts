@@ -183,11 +183,6 @@ export function createFacade(
   return facade
 }
 
-export function formatFacadeName(facade: FacadeCode): string {
-  const name = `${facade.className} (version ${facade.role === 'object' ? facade.version : facade.revision})`
-  return facade.role === 'object' ? name : `the ${facade.role} simulation object of ${name}`
-}
-
 type Stub = new (request: DelegateCallRunner, maker: Facade | undefined) => object
 const stubs = new WeakMap<Facade, Stub>()
 

@@ -1,3 +1,4 @@
+import type { CalledContract } from '@instar/core'
 import type { Contract } from '../contract/contract.js'
 import {
   compareContractTypes,
@@ -6,6 +7,7 @@ import {
   type DerivedUpgradeMetadata
 } from '../definition/derive/derive.js'
 import type { FacadeCode } from './facade.js'
+import { createOutOfContractError } from './call-errors.js'
 
 /**
  * A cache for {@link findInheritedCallConverters}, keyed by the code's own contract and then the called contract. Comparing two contracts is too slow
@@ -36,4 +38,26 @@ export function findInheritedCallConverters(
     )
   }
   return known.get(named)
+}
+
+/**
+ * Returns how an outgoing call must identify this contract: by its id, and by the version that introduced it.
+ * @throws CallError OutOfContract if the code has not declared the contract
+ */
+export function resolveCalledContract(facade: FacadeCode, contract: Contract, method: string): CalledContract {
+  const called = facade.calls.get(
+    findInheritedCallConverters(facade, contract) === undefined ? contract : facade.contract
+  )
+  if (called !== undefined) return called
+  const which =
+    contract.name === facade.className
+      ? `another contract of ${contract.name} than its own`
+      : `a contract of ${contract.name}`
+  const place =
+    facade.role === 'object' ? 'defineClass(…, { calls: [contract] })' : 'defineUpgrade({ calls: [contract] })'
+  throw createOutOfContractError(
+    facade,
+    method,
+    `it calls ${which}, but does not declare it: add that contract to ${place}`
+  )
 }

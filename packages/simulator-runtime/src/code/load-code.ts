@@ -31,6 +31,7 @@ import { compileCollections, type CollectionTypes } from '../collections/collect
 import type { Contract } from '../contract/contract.js'
 import { compileInPlaceCode, type InPlaceCode } from '../conversion/layout.js'
 import type { OldAndNew } from '../definition/derive/link.js'
+import { addFailedVersionToError } from './upgrade-errors.js'
 
 /** The validated code for all versions that a host serves, and for the upgrade steps that the host runs at startup. */
 export interface LoadedCode {
@@ -314,12 +315,6 @@ function buildMigrationCode(definition: BundleDefinition, step: UpgradeStep): Up
     ...step,
     transform: requireUpgradeDefinition(definition).entries === undefined ? 'whole' : 'entries'
   })
-}
-
-/** Adds to an error the version whose upgrade step has failed. An upgrade through several versions can then report which one failed. */
-export function addFailedVersionToError(step: number, error: unknown): Error {
-  if (!(error instanceof InstarError)) return error as Error
-  return new InstarError(error.code, error.message, { detail: { ...error.detail, step }, cause: error.cause ?? error })
 }
 
 /** Caches the imported bundle modules. The host imports its modules when it starts. Later it may import one more: the upgrade whose pass it runs before the switch. */

@@ -6,8 +6,8 @@ import { markStatesWithUniqueWrites } from '../state/set-aside.js'
 import { WriteLayer } from '../state/write-layer.js'
 import type { StateStore } from '../state/store.js'
 import { buildFacadeChain, listSimulationAndDependents, type FacadeChain } from './chain.js'
-import { exceptionChannel, isCallError } from './call-errors.js'
-import { formatFacadeName, type Facade, type FacadeCode } from './facade.js'
+import { exceptionChannel, formatFacadeName, isCallError } from './call-errors.js'
+import type { Facade, FacadeCode } from './facade.js'
 
 export interface ServedVersionRegistryInit {
   readonly code: LoadedCode

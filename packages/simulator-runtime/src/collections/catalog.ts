@@ -72,3 +72,7 @@ export function updateCatalog(meta: StateMeta, space: string, fields: Partial<Co
   const catalog = { indexes: {}, ...meta.collections?.[space], ...fields }
   return { ...meta, collections: { ...meta.collections, [space]: catalog } }
 }
+
+export function listIndexDefinitions(types: CollectionTypes): IndexDefinition[] {
+  return [...types.values()].flatMap(each => each.indexes)
+}

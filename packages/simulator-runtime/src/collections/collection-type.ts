@@ -48,10 +48,6 @@ export function compileCollections(definitions: CollectionDefinitions | undefine
   return types
 }
 
-export function listIndexDefinitions(types: CollectionTypes): IndexDefinition[] {
-  return [...types.values()].flatMap(each => each.indexes)
-}
-
 /** Returns the fingerprint of each collection, by its name. */
 export function computeFingerprints(types: CollectionTypes): Record<string, string> {
   return Object.fromEntries(Array.from(types, ([name, type]) => [name, type.computeFingerprint()]))

@@ -5,7 +5,7 @@ import {
   createTwinStateMapping,
   createUpgradeStateMapping
 } from '../build/state-mapping.js'
-import { addFailedVersionToError, type UpgradeStepCode } from '../code/load-code.js'
+import type { UpgradeStepCode } from '../code/load-code.js'
 import { buildInitialState } from '../build/initial-state.js'
 import { WriteLayer } from '../state/write-layer.js'
 import type { StoredMetaRecord } from '../state/meta.js'
@@ -16,14 +16,20 @@ import {
   toLossyEntriesKeySpace,
   toKeySpacePrefix
 } from '../state/key-spaces.js'
-import { type InPlaceChange, type NewKeySpaces, planStateVersionChanges, type StateVersionChange } from '../record/changes.js'
+import {
+  type InPlaceChange,
+  type NewKeySpaces,
+  planStateVersionChanges,
+  type StateVersionChange
+} from '../record/changes.js'
 import { convertStoredCallsForChange } from './stored-calls.js'
 import {
   addInitialStatesToLayer,
   createInitialMetaRecord,
   prepareMetaRecordForServing,
   readValidatedMetaRecord,
-  writeMetaRecord
+  writeMetaRecord,
+  type StateOwner
 } from '../record/meta-record.js'
 import { createEntryByEntryTransform, createKeySpaceView, runTransform, type StateTransformTask } from './transform.js'
 import { mountCollections } from '../collections/catalog.js'
@@ -32,6 +38,8 @@ import { mountSourceCollections, prepareCollectionsForChange, reconcileCollectio
 import { createInPlaceMapping, type InPlaceMapping } from '../build/in-place-mapping.js'
 import type { StateDatabase } from '../state/database.js'
 import { mountConversions, rewindConversion, undoInPlace, type ConversionsInit } from './conversions.js'
+import type { FacadeCode } from '../code/facade.js'
+import { addFailedVersionToError } from '../code/upgrade-errors.js'
 
 export interface ApplyHostPlanInit extends ConversionsInit {
   /** Set in a replay, which follows the rehearsal. A conversion in place then does not check the entries again. */
@@ -87,13 +95,19 @@ export async function applyHostPlanToState(init: ApplyHostPlanInit): Promise<Sta
   }
   // A rollback may have returned to a retained state.
   await mountConversions(init, stored.meta)
-  return reconcileCollections(init, await prepareMetaRecordForServing(init, init.code))
+  const [past, future] = [toStateOwners(init, init.code.past), toStateOwners(init, init.code.future)]
+  return reconcileCollections(init, await prepareMetaRecordForServing(init, { past, future }))
+}
+
+function toStateOwners({ db }: ApplyHostPlanInit, codes: readonly FacadeCode[]): StateOwner[] {
+  return codes.map(code => ({ ...code, buildInitialState: prefix => buildInitialState(db, code, prefix) }))
 }
 
 async function createFirstState(init: ApplyHostPlanInit): Promise<StoredMetaRecord> {
   const first = createInitialMetaRecord(init)
   const layer = new WriteLayer()
-  await addInitialStatesToLayer(init, [init.code.object], { [first.meta.revision]: first.meta.spaces.object }, layer)
+  const spaces = { [first.meta.revision]: first.meta.spaces.object }
+  await addInitialStatesToLayer(toStateOwners(init, [init.code.object]), spaces, layer)
   return writeMetaRecord(init, first, layer)
 }
 

@@ -13,6 +13,7 @@ import { mapKeySpacesToCode, type LoadedCode } from '../code/load-code.js'
 import {
   addIndexesToCatalog,
   indexSpacesOf,
+  listIndexDefinitions,
   mountCollections,
   mountIndexes,
   nameMissingIndexes,
@@ -20,7 +21,7 @@ import {
   type IndexSpaces,
   type MountedCollection
 } from '../collections/catalog.js'
-import { computeFingerprints, listIndexDefinitions, type CollectionTypes } from '../collections/collection-type.js'
+import { computeFingerprints, type CollectionTypes } from '../collections/collection-type.js'
 import { encodeFittingPart } from '../collections/collection-view.js'
 import { computeIndexId, isUniqueIndexId, listRows, type MountedIndex } from '../collections/indexes.js'
 import { decodeStoredValue } from '../collections/stored-value.js'

@@ -4,7 +4,7 @@ import { decodeRecordFields, encodeValue } from '../codec/codec.js'
 import { decodeEarlierCalls, encodeEarlierCalls, type EarlierCall } from '../codec/earlier-calls.js'
 import type { ByteKey, WriteLayer } from '../state/write-layer.js'
 import type { CommandStateAccess } from '../state/request-access.js'
-import { type OutgoingCall } from '../host-types.js'
+import type { OutgoingCall } from '../host-types.js'
 
 /** A call that a command has queued for another peer. The call is sent once the command is committed (§9). */
 export interface OutboxCall extends Pick<

@@ -13,7 +13,7 @@ import {
   type UpgradeStep
 } from '@instar/core'
 import type { StateDatabase } from '../state/database.js'
-import type { LoadedCode } from '../code/load-code.js'
+import type { LoadedCode, UpgradeStepCode } from '../code/load-code.js'
 import { markResponsesAsRolledBack } from '../sessions/session-records.js'
 import type { StoredMetaRecord } from '../state/meta.js'
 import { clearUniqueWritesMark, markStatesWithUniqueWrites } from '../state/set-aside.js'
@@ -42,7 +42,6 @@ import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entrie
 import { toPrefixKeyRange } from '../state/view.js'
 import { deleteSubscriptionHistoryIds } from '../watch/history-ids.js'
 import { NewStateAccessForTransform } from '../state/transform-access.js'
-import { findInPlaceCode } from '../build/in-place-mapping.js'
 import { indexSpacesOf, type IndexSpaces } from '../collections/catalog.js'
 import type { InPlaceCode } from '../conversion/layout.js'
 import { beginConversion, findConversionToUndo, nameNewIndexes, undoConversion } from './conversion-records.js'
@@ -362,4 +361,16 @@ export async function copyKeySpace(
     for (const [key, value] of part) await built.write(toKeySpacePrefix(to) + key.slice(prefix.length), value)
 
   await built.flush()
+}
+
+/**
+ * Returns the code with which a step converts the state in place. Returns `undefined` if the step builds a whole new state. It does so if
+ * a rollback returns to the old state as it was, and if a further step follows in the same switch.
+ */
+export function findInPlaceCode(
+  { steps, rollback }: HostPlan,
+  step: UpgradeStep,
+  code: UpgradeStepCode | undefined
+): InPlaceCode | undefined {
+  return step.to === steps.at(-1)?.to && rollback?.by !== 'copy' ? code?.inPlace : undefined
 }

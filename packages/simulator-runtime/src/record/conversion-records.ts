@@ -1,8 +1,14 @@
 // How a conversion changes the `meta` record: when it begins, when a revert takes it up again, and when it ends.
 
 import { omitUndefined, type CodeRef, type StateMeta, type UnfinishedConversion } from '@instar/core'
-import { indexSpacesOf, nameMissingIndexes, updateCatalog, type IndexSpaces } from '../collections/catalog.js'
-import { listIndexDefinitions, type CollectionTypes } from '../collections/collection-type.js'
+import {
+  indexSpacesOf,
+  listIndexDefinitions,
+  nameMissingIndexes,
+  updateCatalog,
+  type IndexSpaces
+} from '../collections/catalog.js'
+import type { CollectionTypes } from '../collections/collection-type.js'
 import { computeIndexId, type IndexDefinition } from '../collections/indexes.js'
 import { createKeySpaceNameGenerator } from '../state/key-spaces.js'
 import type { InPlaceCode } from '../conversion/layout.js'

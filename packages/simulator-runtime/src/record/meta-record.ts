@@ -3,11 +3,9 @@
 
 import { InstarError, invariant, omitUndefined, type StateKeyPrefixes, type StateMeta } from '@instar/core'
 import type { FacadeCode } from '../code/facade.js'
-import type { LoadedCode } from '../code/load-code.js'
 import type { HostRuntimeInit } from '../host-types.js'
 import type { DatabaseWithDirectory } from '../state/database.js'
-import { buildInitialState } from '../build/initial-state.js'
-import { WriteLayer } from '../state/write-layer.js'
+import { WriteLayer, type ByteKey } from '../state/write-layer.js'
 import { putMetaRecord, readMetaRecord, type StoredMetaRecord, writeStateMarkerFile } from '../state/meta.js'
 import { createKeySpaceNameGenerator, toKeySpacePrefix } from '../state/key-spaces.js'
 import { writeBatchSynced } from '../state/store.js'
@@ -26,7 +24,13 @@ export interface HostDatabaseContext
   readonly nowMs: number
 }
 
-type SimulationObjectsCode = Pick<LoadedCode, 'past' | 'future'>
+/** An object or a simulation object that may need a new state. */
+export interface StateOwner extends Pick<FacadeCode, 'revision' | 'role' | 'model'> {
+  /** Runs the author's `initialize` function, and returns its writes without storing them. */
+  buildInitialState(prefix: ByteKey): Promise<WriteLayer>
+}
+
+type SimulationObjectsCode = Record<'past' | 'future', readonly StateOwner[]>
 
 /**
  * Reads the `meta` record, checks that it belongs to this network, and creates the directory's marker file. Returns `undefined` if there
@@ -127,7 +131,7 @@ async function reconcileSimulationStates(
     // Skip a twin whose state is not built yet. That state is built later, while the object serves calls, and `meta` lists it only once it
     // is complete (§8).
     .filter(each => each.model !== 'twin' || meta.spaces.future[each.revision] !== undefined)
-  const isNew = (spaces: Readonly<Record<string, string>>) => (each: FacadeCode) => spaces[each.revision] === undefined
+  const isNew = (spaces: Readonly<Record<string, string>>) => (each: StateOwner) => spaces[each.revision] === undefined
   const newPast = past.filter(isNew(meta.spaces.past))
   const newFuture = future.filter(isNew(meta.spaces.future))
   const dormant = findSimulationStatesNeededAfterRollback(stored.meta, plan)
@@ -141,7 +145,7 @@ async function reconcileSimulationStates(
 
   const generation = meta.generation + 1
   const name = createKeySpaceNameGenerator(generation, init.random)
-  const pick = (codes: readonly FacadeCode[], old: Readonly<Record<string, string>>): Record<string, string> =>
+  const pick = (codes: readonly StateOwner[], old: Readonly<Record<string, string>>): Record<string, string> =>
     Object.fromEntries(codes.map(each => [each.revision, old[each.revision] ?? name(each.role, each.revision)]))
   const spaces: StateKeyPrefixes = {
     object: meta.spaces.object,
@@ -149,8 +153,8 @@ async function reconcileSimulationStates(
     future: pick(future, meta.spaces.future)
   }
   const layer = new WriteLayer()
-  await addInitialStatesToLayer(init, newPast, spaces.past, layer)
-  await addInitialStatesToLayer(init, newFuture, spaces.future, layer)
+  await addInitialStatesToLayer(newPast, spaces.past, layer)
+  await addInitialStatesToLayer(newFuture, spaces.future, layer)
   const left = retainStatesOfRetiredTwins({ ...meta, generation }, spaces.past, init.nowMs)
   const conformed: StateMeta = {
     ...(dropBefore ? retainOldState(left, before, init.nowMs) : left),
@@ -165,7 +169,7 @@ async function reconcileSimulationStates(
 }
 
 function pickFailureCauses(
-  codes: readonly FacadeCode[],
+  codes: readonly StateOwner[],
   causes: Readonly<Record<string, string>> = {}
 ): Record<string, string> {
   return Object.fromEntries(
@@ -179,13 +183,11 @@ function countWithdrawn(withdrawn: StateMeta['withdrawn']): number {
 
 /** Runs the `initialize` function of each given object or simulation object, and adds its writes to `layer`. */
 export async function addInitialStatesToLayer(
-  init: HostDatabaseContext,
-  codes: readonly FacadeCode[],
+  codes: readonly StateOwner[],
   spaces: Readonly<Record<string, string>>,
   layer: WriteLayer
 ): Promise<void> {
-  for (const code of codes)
-    layer.merge(await buildInitialState(init.db, code, toKeySpacePrefix(spaces[code.revision] ?? '')))
+  for (const code of codes) layer.merge(await code.buildInitialState(toKeySpacePrefix(spaces[code.revision] ?? '')))
 }
 
 function assertRecordMatchesPlan(

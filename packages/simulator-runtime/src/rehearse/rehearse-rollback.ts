@@ -1,9 +1,10 @@
-import { InstarError, messageOf, omitUndefined, type HostPlan, type StateMeta } from '@instar/core'
+import type { HostPlan, StateMeta } from '@instar/core'
 import { applyHostPlanToState, type ApplyHostPlanInit } from '../open/apply-plan.js'
 import { iterateEntriesExcept, iterateEntryChunks } from '../state/merged-entries.js'
 import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import { toPrefixKeyRange } from '../state/view.js'
 import { verifyEntriesAreReadable, type ScannedDatabase } from './verify-state.js'
+import { toRollbackRehearsalError } from '../code/upgrade-errors.js'
 
 /** The results of a rehearsed rollback, run right after the upgrade. */
 export interface RollbackRehearsalResult {
@@ -46,17 +47,6 @@ export async function rehearseStateRollback(init: RollbackRehearsalInit): Promis
     signal.throwIfAborted()
     throw toRollbackRehearsalError(error, plan)
   }
-}
-
-/**
- * Wraps the error of a rehearsed reverse transform in a message that says that the peer would be unable to roll back. Returns other errors
- * unchanged.
- */
-export function toRollbackRehearsalError(error: unknown, back: HostPlan): Error {
-  if (!(error instanceof InstarError) || !error.code.startsWith('Transform')) return error as Error
-  const what = `If the trial failed, this peer could not roll back to version ${back.object.version}: ${messageOf(error)}`
-  const detail = { reason: 'rollbackTest', ...omitUndefined({ how: error.detail['how'] }) }
-  return new InstarError(error.code, what, { cause: error, detail })
 }
 
 /** Counts the entries in which two states differ. It reads both at the same time, in the order of their keys. */

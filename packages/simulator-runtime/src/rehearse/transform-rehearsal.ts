@@ -9,7 +9,7 @@ import {
 import { defaultHostLimits } from '../default-limits.js'
 import type { HostRuntimeInit } from '../host-types.js'
 import { applyHostPlanToState } from '../open/apply-plan.js'
-import { findInPlaceCode, listStayingPrefixes } from '../build/in-place-mapping.js'
+import { listStayingPrefixes } from '../build/in-place-mapping.js'
 import { ConvertingDatabase } from '../conversion/converting-database.js'
 import { mountConversions } from '../open/conversions.js'
 import { openStateCopy, toStateDatabaseError } from '../state/database.js'
@@ -26,6 +26,7 @@ import {
   type ScannedDatabase
 } from './verify-state.js'
 import { replayStoredEntries, type EntryReplayResult, type StateSampleLimits } from './replay-entries.js'
+import { findInPlaceCode } from '../record/changes.js'
 
 /** The input of a rehearsal (a dry run of an upgrade). `stateDirectory` must hold a copy of the state, from `shareDatabase`. */
 export interface TransformRehearsalInit extends Pick<

@@ -46,7 +46,8 @@ import {
 } from './test-plans.js'
 import { createContractStub } from '../call/peer-calls.js'
 import { toTestSeed } from '../call/random-stream.js'
-import { compileCollections, listIndexDefinitions } from '../collections/collection-type.js'
+import { compileCollections } from '../collections/collection-type.js'
+import { listIndexDefinitions } from '../collections/catalog.js'
 
 const testNetworkId = '0'.repeat(64)
 const defaultCaller = 'test'

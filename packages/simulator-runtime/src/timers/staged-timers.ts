@@ -4,12 +4,13 @@ import type { Contract, ArgumentsSchema } from '../contract/contract.js'
 import type { TimerOptions } from '../definition/timer.js'
 import type { Facade } from '../code/facade.js'
 import { hasChangedMethod } from '../code/call-conversion.js'
-import { createOutOfContractError, resolveCalledContract } from '../code/call-errors.js'
+import { createOutOfContractError } from '../code/call-errors.js'
 import { validateWithSchema } from '../code/validate.js'
 import { toStagedCallPrefix } from '../outbox/outbox-call.js'
 import type { ByteKey, WriteLayer } from '../state/write-layer.js'
 import type { CommandStateAccess } from '../state/request-access.js'
 import { membersChangedTimerName, runningRevisionPlaceholder, type StoredTimer } from './timer.js'
+import { resolveCalledContract } from '../code/inherited-calls.js'
 
 const nameLengthMax = 200
 const argumentBytesMax = 4096

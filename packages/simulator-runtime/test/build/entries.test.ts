@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { Level } from 'level'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import type { TwinBuildProgress } from '../../src/host.js'
+import type { TwinBuildProgress } from '../../src/peer.js'
 import {
   command,
   defineClass,

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { listSetAsideData, type SimulationObjectFailure, type TwinBuildProgress } from '../../src/host.js'
+import { listSetAsideData, type SimulationObjectFailure, type TwinBuildProgress } from '../../src/peer.js'
 import type { Mapping } from '../../src/index.js'
 import { createTestObject, type TestObject, type TestObjectInit } from '../../src/testing/index.js'
 import {

@@ -14,7 +14,8 @@ import {
   type Transform
 } from '../../src/index.js'
 import { encodeValue } from '../../src/codec/codec.js'
-import { HostRuntime, type HostCallRequest, type HostRuntimeInit } from '../../src/host.js'
+import { HostRuntime } from '../../src/host.js'
+import type { HostCallRequest, HostRuntimeInit } from '../../src/peer.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
 
 const methods = {

@@ -13,7 +13,7 @@ import {
   type ReverseInit,
   type ReverseTransform
 } from '../../src/index.js'
-import { restoreRetainedState } from '../../src/host.js'
+import { restoreRetainedState } from '../../src/peer.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
 
 const word = z.string()

@@ -17,7 +17,7 @@ import {
   type ObjectContext,
   type UpgradeDefinition
 } from '../../src/index.js'
-import { readStateMeta } from '../../src/host.js'
+import { readStateMeta } from '../../src/peer.js'
 import { createTestObject, type TestObject, type TestObjectInit } from '../../src/testing/index.js'
 
 const methods = {

@@ -1,6 +1,6 @@
 import { hash, randomUUID } from 'node:crypto'
 import { CallError, toCallerNameSeenByService } from '@instar/core'
-import type { WatchedQueryResult } from '@instar/simulator-runtime/host'
+import type { WatchedQueryResult } from '@instar/simulator-runtime/peer'
 import type { CallerQuota } from '../../access/quota.js'
 import type { Subscription, SubscriptionDelivery, WatchRequest, WatchResult } from './subscription.js'
 

@@ -18,7 +18,7 @@ import type { DataPaths, ScratchFolderManager } from '@instar/disk'
 import type { Driver, PluggedDriver } from '@instar/driver'
 import { snapshotStoreOf } from '@instar/driver/files'
 import type { BundleStore } from '@instar/network/store'
-import { listSetAsideData } from '@instar/simulator-runtime/host'
+import { listSetAsideData } from '@instar/simulator-runtime/peer'
 import type { GarbageCollectionReport, GarbageItem } from '../schema/control-types.js'
 import {
   convertOldStateToDiskItem,

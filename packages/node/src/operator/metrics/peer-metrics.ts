@@ -10,7 +10,7 @@ import type { HostProcessStats, MethodFault } from '@instar/host'
 import type { RejectionCount } from '@instar/network'
 import type { RetryCounters } from '@instar/rpc'
 import { commitStatusMethodName, contractMethodName, openSessionMethodName } from '@instar/simulator-runtime/codec'
-import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import type { FacadeDescription } from '@instar/simulator-runtime/peer'
 import type * as Prometheus from '@prometheus-io/client'
 import type { ExpiryStatus, PeerStatus } from '../schema/status.js'
 

@@ -1,6 +1,6 @@
 import { formatCount, shortenPeerId, stripFullStop, toOneLine } from '@instar/core'
 import type { WaitingCall } from '@instar/gateway'
-import type { DeadLetterStats, OutboxStats, StalledOutboxCall } from '@instar/simulator-runtime/host'
+import type { DeadLetterStats, OutboxStats, StalledOutboxCall } from '@instar/simulator-runtime/peer'
 
 /**
  * A stalled call is a warning until it has waited this long, and a problem afterwards. Shorter stalls are normal, for example while the

@@ -16,7 +16,7 @@ import {
   type UnreadableDataTracker
 } from '@instar/network'
 import type { AuditLog } from '@instar/network/store'
-import { listSetAsideData } from '@instar/simulator-runtime/host'
+import { listSetAsideData } from '@instar/simulator-runtime/peer'
 import type { Logger } from 'pino'
 import { buildAdmissionStatus, findMissingAdmissionPageProblem, listAdmissionProblems } from './admission-status.js'
 import { monoMs, sampleClocks, wallMs } from '../../clock.js'

@@ -1,6 +1,6 @@
 import { omitUndefined } from '@instar/core'
 import { findTimerRoute } from '@instar/gateway'
-import { membersChangedTimerName, runningRevisionPlaceholder, type TimerInfo } from '@instar/simulator-runtime/host'
+import { membersChangedTimerName, runningRevisionPlaceholder, type TimerInfo } from '@instar/simulator-runtime/peer'
 import type { TimerSummary } from '../schema/timers.js'
 import type { Engine } from '../../engine/engine.js'
 
