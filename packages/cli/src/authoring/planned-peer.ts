@@ -11,8 +11,8 @@ import {
   type ScheduleInputs,
   type Strategy
 } from '@instar/core'
-import { evaluateSchedule } from '@instar/node/schedule'
 import { wait } from '@instar/scheduler'
+import { evaluateSchedule } from '@instar/scheduler/evaluate-schedule'
 
 type Upgrade = Pick<ClassUpgrade, 'schedule' | 'stableMs' | 'future' | 'probationMs' | 'program'>
 

@@ -29,9 +29,9 @@ import {
 } from '@instar/driver'
 import type { AnnouncementService, BundleExchange, BundleFetchProgress } from '@instar/network'
 import type { BundleStore } from '@instar/network/store'
+import { evaluateSchedule } from '@instar/scheduler/evaluate-schedule'
 import type { Logger } from 'pino'
 import type { DiskCleaner } from '../storage/cleaner.js'
-import { evaluateSchedule } from './schedule/evaluate-schedule.js'
 import { ScheduleSandbox } from './schedule/sandbox.js'
 import { toRehearsalOutcome, type StateRehearsalCoordinator } from './state-rehearsals.js'
 

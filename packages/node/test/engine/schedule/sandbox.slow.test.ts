@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import type { CodeRef, ScheduleInputs, Strategy } from '@instar/core'
+import { evaluateSchedule } from '@instar/scheduler/evaluate-schedule'
 import { describe, expect, it } from 'vitest'
-import { evaluateSchedule } from '../../../src/engine/schedule/evaluate-schedule.js'
 import { ScheduleSandbox } from '../../../src/engine/schedule/sandbox.js'
 
 const inputs: ScheduleInputs = {

@@ -1,3 +1,5 @@
+// This file has an entry point of its own, because the sandbox for scheduling functions loads everything that the index imports.
+
 import {
   type CodeRef,
   createFailureReason,
@@ -8,9 +10,8 @@ import {
   type Strategy,
   toLocalTime
 } from '@instar/core'
-import { evaluate, wait } from '@instar/scheduler'
-
-export { ScheduleSandbox } from './sandbox.js'
+import { wait } from './decision.js'
+import { evaluate } from './evaluate.js'
 
 /** The decision of a schedule, or why it has none. */
 export type ScheduleEvaluation = Extract<EffectOutcome, { of: 'evaluateSchedule' }>
