@@ -33,7 +33,7 @@ const arrows = {
   client: ['core', 'rpc', 'simulator-runtime'],
   dashboard: ['core', 'node'],
   // Of `node`, the planner uses only the type of a status.
-  planner: ['core', 'bundler', 'node'],
+  planner: ['core', 'scheduler', 'bundler', 'node'],
   cli: [
     'core',
     'planner',

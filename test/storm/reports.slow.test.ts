@@ -1,9 +1,7 @@
 // Each story compares what `instar release` reports, in its plan and at its end, with what the peers really do.
 import { shortenPeerId, type AvailabilityGroup, type Descriptor } from '@instar/core'
-import { findRollOutBlocker } from '@instar/planner'
-import type { TrustState } from '@instar/signer'
+import { findRollOutBlocker, predictUpgrade } from '@instar/planner'
 import { describe, expect, it } from 'vitest'
-import { planUpgrade } from '../../packages/cli/src/authoring/plan-upgrade.js'
 import { tallyServiceRollOut } from '../../packages/cli/src/trust/follow-roll-out.js'
 import { certifiedAdmission } from '../../packages/core/test/claims.js'
 import { buildWhyReport } from '../../packages/node/src/operator/status/why.js'
@@ -21,11 +19,10 @@ function planLastVersion(
   change = (last: Descriptor) => last
 ) {
   const known = world.log.map(each => each.descriptor)
-  const trusted = { paged: { rules: { groups: new Map(groups.entries()) } } } as unknown as TrustState
   const nowMs = world.simulation.wallMs()
-  return planUpgrade(
+  return predictUpgrade(
     { descriptor: change(known.at(-1)!), manifests: [] },
-    { known, trusted, status, nowMs, codeOf: () => undefined }
+    { known, groups, status, nowMs, hasCode: () => false, decide: () => Promise.reject(new Error('no sandbox')) }
   )
 }
 

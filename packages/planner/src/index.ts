@@ -1,4 +1,4 @@
-export { assertCalledContractsAreServed, listCallerWarnings } from './draft/affected-callers.js'
+export { assertCalledContractsAreServed } from './draft/affected-callers.js'
 export { assertReleaseNotBlocked } from './draft/channel-checks.js'
 export { assertUsesOnlySupportedFeatures } from './draft/class-change.js'
 export { draftPromotion } from './draft/draft-promotion.js'
@@ -40,6 +40,13 @@ export { findSourceCommit, type ReleasedCommit } from './draft/source-commits.js
 export { UnansweredQuestionsError } from './draft/questions.js'
 export { chooseRollbackMode } from './draft/rollback-mode.js'
 export {
+  listSchedulingFunctionRefs,
+  predictUpgrade,
+  type UpgradePlan,
+  type UpgradePlanInit
+} from './prediction/predict-upgrade.js'
+export type { RollOutPlan } from './prediction/simulate-roll-out.js'
+export {
   assertNotForked,
   findRollOutBlocker,
   isForkError,
@@ -48,7 +55,6 @@ export {
 } from './roll-out/roll-out-blocker.js'
 export {
   assertPublishable,
-  describeNeededInstarUpdates,
   findVersionsToHaltTogether,
   predictMigrationStepsPerMember
 } from './roll-out/predictions.js'
@@ -56,7 +62,6 @@ export {
   describeVersionHalt,
   findLastServiceVersionUpTo,
   isAwaitingOperatorApproval,
-  isLocalPeerMemberWithService,
   isReverted,
   listAllMembers,
   listLiveRollOutParticipants,

@@ -21,7 +21,8 @@ import {
   type PlannerContext,
   type ReleaseDraft,
   type ReleaseSource,
-  type SourceVersionOptions
+  type SourceVersionOptions,
+  listSchedulingFunctionRefs
 } from '@instar/planner'
 import type { Proposal } from '@instar/signer'
 import { maybeFetchBundle } from '../control/bundle-copies.js'
@@ -47,7 +48,6 @@ import { buildProgramFromImages, classifySourceArgument } from './program-images
 import { checkReleaseDraft, type ReleaseCheckSummary } from './release-check.js'
 import { computeReleaseChanges } from './release-changes.js'
 import { formatReleasePlan } from './release-plan.js'
-import { listSchedulingFunctionRefs } from './schedule-code.js'
 import { assertMigrationsOptionNotOmitted, listStepFilesInEarlierRelease } from './step-files.js'
 
 /** The local peer's view of the network (its versions, trust documents and peers), from which a command builds a release. */

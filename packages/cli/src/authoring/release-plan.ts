@@ -16,14 +16,14 @@ import {
   type Descriptor,
   type Schedule
 } from '@instar/core'
+import type { UpgradePlan } from '@instar/planner'
 import type { Proposal } from '@instar/signer'
 import type { CommandOutput } from '../io.js'
 import type { OutputLines } from '../output/lines.js'
-import { formatUpgradePaths, type UpgradePlan } from './plan-upgrade.js'
+import { formatRollOutPlan, formatUpgradePaths } from './plan-upgrade.js'
 import { formatReleaseChanges, type ReleaseChanges } from './release-changes.js'
 import type { ReleaseCheckSummary } from './release-check.js'
 import { listReleaseRisks } from './release-risks.js'
-import { formatRollOutPlan } from './simulate-roll-out.js'
 
 /** Everything that the plan of a release shows. */
 export interface ReleasePlanParts {

@@ -15,7 +15,7 @@ import {
   type Descriptor,
   type Program
 } from '@instar/core'
-import type { UpgradePlan } from './plan-upgrade.js'
+import type { UpgradePlan } from '@instar/planner'
 
 /**
  * Returns the risks of a release as whole sentences, with losses of data first.

@@ -1,14 +1,9 @@
 import { existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { listSchedulingFunctions, type CodeRef, type Descriptor } from '@instar/core'
+import type { CodeRef, Descriptor } from '@instar/core'
+import { listSchedulingFunctionRefs } from '@instar/planner'
 import type { Proposal } from '@instar/signer'
 import { readBundleWithExpectedId } from './upload-bundles.js'
-
-/** Returns the scheduling functions of a version, without duplicates. */
-export function listSchedulingFunctionRefs({ classes }: Descriptor): readonly CodeRef[] {
-  const all = classes.flatMap(({ schedule }) => listSchedulingFunctions(schedule.strategy))
-  return [...new Map(all.map(({ bundle, entry }) => [`${bundle}/${entry}`, { bundle, entry }])).values()]
-}
 
 /**
  * Returns the code of a proposal's scheduling functions as numbered lines, for signers to review.

@@ -13,6 +13,7 @@ import {
   type Descriptor,
   type ProcessBundle
 } from '@instar/core'
+import { listSchedulingFunctionRefs } from '@instar/planner'
 import type { ImageBuildContext } from '@instar/images'
 import { bundleFolderOf } from '@instar/node/control'
 import { withControlClient } from '../control/connect.js'
@@ -29,7 +30,6 @@ import {
   withImageWorkspace,
   type SourceArgument
 } from './program-images.js'
-import { listSchedulingFunctionRefs } from './schedule-code.js'
 import { verifyBundleWithExpectedId } from './upload-bundles.js'
 
 /** A proposed or published version, and a function that returns the folder of each of its bundles. */

@@ -1,7 +1,7 @@
 import { buildProblemAdvice } from '@instar/core'
 import { expect, test } from 'vitest'
 import { classUpgrade, createVersionLog } from '../../../core/test/descriptors.js'
-import { listNewPeerRequirements } from '../../src/authoring/requirements.js'
+import { listNewPeerRequirements } from '../../../planner/src/prediction/requirements.js'
 import { describeMissingConfig } from '../../src/install/await-service.js'
 import { listGrants, planGrant, planGrantWithdrawal } from '../../src/settings/grants.js'
 import { container, createProgramReleases } from './programs.js'

@@ -3,8 +3,8 @@ import { factsOf, go, wait, type ScheduleFunction } from '@instar/scheduler'
 import fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
 import { propertyRuns } from '../../../../test/property-budget.js'
-import type { RollOutSimulationInit } from '../../src/authoring/planned-peer.js'
-import { simulateRollOut, type RollOutPlan } from '../../src/authoring/simulate-roll-out.js'
+import type { RollOutSimulationInit } from '../../src/prediction/planned-peer.js'
+import { simulateRollOut, type RollOutPlan } from '../../src/prediction/simulate-roll-out.js'
 
 const hourMs = 3_600_000
 const nowMs = Date.parse('2030-01-01T00:00:00Z')

@@ -18,8 +18,6 @@ import {
   roundRollOutPosition,
   toWavePeer
 } from '@instar/core'
-import type { CommandOutput } from '../io.js'
-import type { OutputLines } from '../output/lines.js'
 import { SimulatedGroupLimits } from './group-limits.js'
 import { LargeRollOutSimulation } from './large-roll-out.js'
 import {
@@ -61,7 +59,6 @@ const exactSimulationPeersMax = 100
  */
 const workUnitsMax = 5_000_000
 const sandboxWorkUnits = 2000
-const waveRowsMax = 12
 
 /** Predicts the waves of a release. A scheduling function that fails makes its peer wait, as it does in a real roll-out. */
 export function simulateRollOut(
@@ -69,33 +66,6 @@ export function simulateRollOut(
   isLarge = init.peers.length > exactSimulationPeersMax
 ): Promise<RollOutPlan> {
   return new RollOutSimulation(init).run(isLarge)
-}
-
-/** Returns the waves as a table, followed by the duration and the warnings. */
-export function formatRollOutPlan(
-  { waves, durationMs, approvals, isSampled, warnings }: RollOutPlan,
-  output: CommandOutput
-): OutputLines {
-  const rows = waves
-    .slice(0, waveRowsMax)
-    .map(({ afterMs, peers, waits }, index) => [
-      String(index + 1),
-      afterMs === 0 ? 'at once' : `after ${formatDuration(afterMs)}`,
-      formatShortPeerIds(peers),
-      waits.slice(0, 2).join('; ')
-    ])
-  return [
-    rows.length === 0 ? [] : ['', output.table(['WAVE', 'STARTS', 'PEERS', 'WAITS'], rows)],
-    waves.length > rows.length ? `and ${waves.length - rows.length} more: list all with --json` : [],
-    durationMs === undefined || rows.length === 0
-      ? []
-      : `The roll-out takes about ${formatDuration(durationMs)}, plus downloads and transforms.`,
-    approvals.length === 0 ? [] : `The roll-out waits for an approval at ${formatShortPeerIds(approvals)}.`,
-    isSampled
-      ? 'This plan is an estimate: the scheduling function ran for samples of similar peers, and not for each peer.'
-      : [],
-    warnings.map(each => output.style('yellow', `Warning: ${each}`))
-  ]
 }
 
 class RollOutSimulation {

@@ -1,8 +1,8 @@
 import type { Schedule, Strategy } from '@instar/core'
 import { go, wait } from '@instar/scheduler'
 import { expect, test } from 'vitest'
-import type { RollOutSimulationInit } from '../../src/authoring/planned-peer.js'
-import { simulateRollOut } from '../../src/authoring/simulate-roll-out.js'
+import type { RollOutSimulationInit } from '../../src/prediction/planned-peer.js'
+import { simulateRollOut } from '../../src/prediction/simulate-roll-out.js'
 
 const hourMs = 3_600_000
 /** A Tuesday. */
