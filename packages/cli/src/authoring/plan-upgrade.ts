@@ -20,7 +20,7 @@ interface PlanBasis extends Pick<UpgradePlanInit, 'known' | 'status' | 'nowMs'> 
   readonly codeOf: (code: CodeRef) => Uint8Array | undefined
 }
 
-/** The total time for which the simulation of a large network may run scheduling functions. */
+/** The total time for which the prediction may run scheduling functions. */
 const schedulingFunctionsTimeoutMs = 15_000
 const waveRowsMax = 12
 

@@ -61,6 +61,11 @@ export function dividePeersIntoSamples(all: readonly RemotePeerAttributes[], isD
   )
 }
 
+/** Gives each peer a sample and a kind of its own, so that no peer decides for another. */
+export function createSampleForEachPeer(peers: readonly RemotePeerAttributes[]): PeerSample[] {
+  return peers.map((first, kind) => ({ kind, first, peers: [first.peer], begunCount: 0, committedCount: 0 }))
+}
+
 /**
  * Converts a sample (a set of similar peers) to the peer counts that a schedule receives as input. `isOwn` means that the peer which
  * evaluates the schedule belongs to this sample. That peer is then left out of the counts.

@@ -29,7 +29,7 @@ export interface RollOutSimulationInit {
   readonly groups: readonly AvailabilityGroup[]
   /** Runs an author's scheduling function. */
   readonly decide: (code: CodeRef, inputs: ScheduleInputs) => Promise<ScheduleDecision>
-  /** In a large network, aborting this signal ends the simulation at the next run of a scheduling function. */
+  /** Aborting this signal ends the simulation at the next run of a scheduling function. */
   readonly signal?: AbortSignal
 }
 

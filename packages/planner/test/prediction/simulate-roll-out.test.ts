@@ -78,7 +78,7 @@ test('a deadline before the last wave causes a warning', async () => {
 test('the members of a group take turns, and a silent member stops them', async () => {
   const groups = [{ members: ['a', 'b', 'c'], limit: 1 }]
   expect(await simulate({ type: 'eager' }, { groups, schedule: { beforeLast: hourMs } })).toMatchObject({
-    order: 'adefgh b c',
+    order: 'cdefgh b a',
     durationMs: hourMs + 180_000
   })
   expect(await simulate({ type: 'eager' }, { groups, silent: 'c' })).toMatchObject({
@@ -96,7 +96,15 @@ test('a replica outside the signed group of its class waits', async () => {
   expect(warnings).toEqual([expect.stringContaining('no signed group contains …c,')])
 })
 
-test('the simulation of a very long roll-out stops, and says so', async () => {
-  const { warnings } = await simulate(own, { ids: Array.from({ length: 100 }, (_, i) => String(i)) })
-  expect(warnings).toEqual([expect.stringMatching(/too large to simulate.*no such label/)])
+test('a function is asked again after a peer has waited for its group', async () => {
+  const decide: RollOutSimulationInit['decide'] = (_, inputs) =>
+    Promise.resolve(new Date(inputs.nowMs).getUTCHours() === 0 ? go() : wait('only at midnight'))
+  const groups = [{ members: ['a', 'b'], limit: 1 }]
+  const { waves } = await simulate(own, { ids: ['a', 'b'], decide, groups, schedule: { beforeLast: hourMs } })
+  expect(waves.map(each => Math.floor(each.afterMs / hourMs))).toEqual([0, 24])
+})
+
+test('the simulation stops when a function has used up its time, and says so', async () => {
+  const { warnings } = await simulate(own, { signal: AbortSignal.abort() })
+  expect(warnings).toEqual([expect.stringContaining('too large to simulate')])
 })

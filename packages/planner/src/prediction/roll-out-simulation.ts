@@ -1,5 +1,5 @@
-// A large network has too many peers to evaluate the schedule for each of them in each round. This simulation evaluates it about once per
-// peer:
+// A network can have too many peers to evaluate the schedule for each of them again and again. So the simulation evaluates it about once
+// per peer:
 //
 // 1. A `WaveTracker` determines when the waves allow a peer to upgrade.
 // 2. The peer then joins a queue of similar peers, in roll-out order.
@@ -8,18 +8,21 @@
 //
 // Running a scheduling function is slow. So once it returns `go()` for one peer, that result applies to a whole sample (a set of similar
 // peers). If the schedule uses `or`, each alternative has its own `WaveTracker` and queues.
+//
+// A small network needs no samples. Each of its peers has a queue of its own, and a scheduling function gets the same inputs as at that peer.
 
 import {
   buildUpgradeWaveOrder,
   flattenStrategy,
+  hasWaves,
   isInMaintenanceWindow,
   isInStage,
   listSchedulingFunctions,
   nextWindowOpeningMs,
+  roundRollOutPosition,
   toWavePeer,
   type CodeRef,
   type RemotePeerAttributes,
-  type ScheduleDecision,
   type ScheduleInputs,
   type SimpleStrategy,
   type Strategy,
@@ -27,7 +30,7 @@ import {
 } from '@instar/core'
 import { go, wait } from '@instar/scheduler'
 import { SimulatedGroupLimits } from './group-limits.js'
-import { dividePeersIntoSamples, sampleToPeerCounts, type PeerSample } from './peer-samples.js'
+import { createSampleForEachPeer, dividePeersIntoSamples, sampleToPeerCounts, type PeerSample } from './peer-samples.js'
 import {
   estimateTrialMs,
   evaluatePeerSchedule,
@@ -71,9 +74,11 @@ interface ScheduleAlternative {
  */
 const recountsMax = 1000
 
-/** Simulates a roll-out in about linear time. It writes its results, such as start times, into the {@link SimulatedRollOutPeer} objects that it is given. */
-export class LargeRollOutSimulation {
+/** Simulates a roll-out. It writes its results, such as start times, into the {@link SimulatedRollOutPeer} objects that it is given. */
+export class RollOutSimulation {
   readonly #init: RollOutSimulationInit
+  readonly #isLarge: boolean
+  readonly #peers: readonly RemotePeerAttributes[]
   readonly #planned: ReadonlyMap<string, SimulatedRollOutPeer>
   readonly #limits: SimulatedGroupLimits
   readonly #alternatives: ScheduleAlternative[] = []
@@ -95,9 +100,12 @@ export class LargeRollOutSimulation {
   constructor(
     init: RollOutSimulationInit,
     peers: readonly RemotePeerAttributes[],
-    planned: ReadonlyMap<string, SimulatedRollOutPeer>
+    planned: ReadonlyMap<string, SimulatedRollOutPeer>,
+    isLarge: boolean
   ) {
     this.#init = init
+    this.#isLarge = isLarge
+    this.#peers = peers
     this.#planned = planned
     this.#limits = new SimulatedGroupLimits(init, peers, planned)
     this.#nowMs = init.nowMs
@@ -112,7 +120,7 @@ export class LargeRollOutSimulation {
       }
     }
     this.#progressMs = Math.max(init.nowMs, ...this.#alternatives.map(each => each.readyMs))
-    this.#samples = dividePeersIntoSamples(peers, this.hasSchedulingFunction)
+    this.#samples = isLarge ? dividePeersIntoSamples(peers, this.hasSchedulingFunction) : createSampleForEachPeer(peers)
     for (const sample of this.#samples) {
       for (const peer of sample.peers) this.#sampleByPeer.set(peer, sample)
       if (this.#initialStatus(sample.first) === 'passed')
@@ -161,15 +169,17 @@ export class LargeRollOutSimulation {
         this.#sampleOf(next).committedCount++
         this.#progressMs = Math.max(this.#progressMs, this.#nowMs)
         for (const { line } of this.#alternatives) line.recordCommit(next.peer)
-        if (++this.#commitsCount % Math.ceil(this.#planned.size / recountsMax) === 0) this.#wakeGradualQueues()
+        if (++this.#commitsCount % Math.ceil(this.#planned.size / recountsMax) === 0) this.#wakeQueues()
       }
     }
   }
 
-  #wakeGradualQueues(): void {
+  /** Makes the queues due whose wait may have ended with a commit. A large network only polls its scheduling functions. */
+  #wakeQueues(): void {
     for (const { strategy, queues } of this.#alternatives) {
       const types = flattenStrategy(strategy).map(each => each.type)
-      if (types.includes('gradual') && !types.includes('function')) for (const queue of queues.values()) queue.dueMs = 0
+      if (types.includes('function') ? !this.#isLarge : types.includes('gradual'))
+        for (const queue of queues.values()) queue.dueMs = 0
     }
   }
 
@@ -232,19 +242,41 @@ export class LargeRollOutSimulation {
       members: [],
       counts: readsCounts ? countPeers() : []
     }
-    return evaluatePeerSchedule(conditions, planned, view, async (code, inputs) =>
-      this.#allowed.get(code)?.has(own) === true
-        ? go()
-        : this.#runFunction(code, own, { ...inputs, counts: countPeers() })
-    )
+    return evaluatePeerSchedule(conditions, planned, view, async (code, inputs) => {
+      if (this.#allowed.get(code)?.has(own) === true) return go()
+      this.#isAborted = this.#init.signal?.aborted === true
+      if (!this.#isLarge) return this.#init.decide(code, { ...inputs, ...this.#listOtherPeers(planned) })
+      const decision = await this.#init.decide(code, { ...inputs, counts: countPeers() })
+      if (decision.decision === 'upgrade')
+        this.#allowed.set(code, (this.#allowed.get(code) ?? new Set<PeerSample>()).add(own))
+      return decision
+    })
   }
 
-  async #runFunction(code: CodeRef, sample: PeerSample, inputs: ScheduleInputs): Promise<ScheduleDecision> {
-    this.#isAborted = this.#init.signal?.aborted === true
-    const decision = await this.#init.decide(code, inputs)
-    if (decision.decision === 'upgrade')
-      this.#allowed.set(code, (this.#allowed.get(code) ?? new Set<PeerSample>()).add(sample))
-    return decision
+  /** Lists the other peers as a real peer does for its schedule. */
+  #listOtherPeers({
+    facts: self,
+    upgrade
+  }: SimulatedRollOutPeer): Pick<ScheduleInputs, 'isWholeClass' | 'members' | 'counts'> {
+    const isWholeClass = hasWaves(upgrade.schedule.strategy)
+    const isListed = (each: RemotePeerAttributes): boolean =>
+      each.class === self.class && (isWholeClass || each.groups.some(group => self.groups.includes(group)))
+    const others = this.#peers.filter(each => each !== self).map(each => this.#withSimulatedPhase(each))
+    return {
+      isWholeClass,
+      members: others.filter(isListed),
+      counts: others
+        .filter(each => !isListed(each))
+        .map(({ peer, ...each }) => ({ ...each, place: roundRollOutPosition(each.place), count: 1, named: [peer] }))
+    }
+  }
+
+  #withSimulatedPhase(facts: RemotePeerAttributes): RemotePeerAttributes {
+    if (!isActiveInRollOut(facts)) return facts
+    const { readyMs = 0, startMs = 0, endMs = 0 } = this.#planned.get(facts.peer) ?? {}
+    // A peer that has begun in this round still counts as waiting, so that all decisions of one round see the same phases.
+    if (this.#nowMs <= startMs) return { ...facts, phase: this.#nowMs < readyMs ? 'introducing' : 'waiting' }
+    return { ...facts, running: this.#init.version, phase: this.#nowMs < endMs ? 'trial' : 'committed' }
   }
 
   /**

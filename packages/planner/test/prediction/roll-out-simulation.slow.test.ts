@@ -1,10 +1,11 @@
 import { computeRollOutPosition, toLocalTime, type SimpleStrategy, type Strategy } from '@instar/core'
-import { factsOf, go, wait, type ScheduleFunction } from '@instar/scheduler'
+import { factsOf, go, rolling as inTurn, wait, type ScheduleFunction } from '@instar/scheduler'
 import fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
 import { propertyRuns } from '../../../../test/property-budget.js'
 import type { RollOutSimulationInit } from '../../src/prediction/planned-peer.js'
 import { simulateRollOut, type RollOutPlan } from '../../src/prediction/simulate-roll-out.js'
+import { simulateInRounds } from './reference-simulation.js'
 
 const hourMs = 3_600_000
 const nowMs = Date.parse('2030-01-01T00:00:00Z')
@@ -88,14 +89,32 @@ test.each(exact)('%j has the same waves as if each peer ran the schedule in each
       fc.array(fc.nat(50)),
       async (count, seed, silent) => {
         const init = createNetwork(strategy, count, seed, silent)
-        expect(withoutWords(await simulateRollOut(init, true))).toEqual(
-          withoutWords(await simulateRollOut(init, false))
-        )
+        const expected = withoutWords(await simulateInRounds(init))
+        for (const isLarge of [true, false])
+          expect(withoutWords(await simulateRollOut(init, isLarge))).toEqual(expected)
       }
     ),
     { numRuns: propertyRuns(5) }
   )
 })
+
+const functions: Record<string, ScheduleFunction> = {
+  'one host first': ({ self, peers }) =>
+    self.labels['host'] === 'h1' || peers.ofClass('Store').count('committed', { host: 'h1' }) > 0 ? go() : wait('h1'),
+  'one member of a group at a time': inTurn({ maxUnavailable: 1, group: 'north' }),
+  'members in the order of their ids': ({ self, inputs }) =>
+    inputs.members.some(each => each.peer < self.peer && each.phase !== 'committed') ? wait('not yet') : go()
+}
+
+test.each(Object.entries(functions))(
+  'in a small network, a function can choose single peers: %s',
+  async (_, schedule) => {
+    const init = { ...createNetwork(own, 24), decide: toDecide(schedule) }
+    const plan = await simulateRollOut(init)
+    expect(plan).toEqual(await simulateInRounds(init))
+    expect(plan.waves.length).toBeGreaterThan(1)
+  }
+)
 
 test.each(exact)('%j is planned for all of 3,000 members', async strategy => {
   const { waves, warnings } = await simulateRollOut(createNetwork(strategy, 3000))
