@@ -153,13 +153,24 @@ export function compressZstd(plain: Uint8Array, dictionary?: Uint8Array, isQuick
   const params = {
     [ZSTD_c_compressionLevel]: isQuick ? 1 : 9,
     [ZSTD_c_windowLog]: windowLog,
-    // Enlarge the hash table for a dictionary. zstd indexes only 8 dictionary bytes per table entry, and the compression level's default
-    // table is small.
-    ...(dictionary && { [ZSTD_c_hashLog]: isQuick && dictionary.byteLength <= 4 * 1024 * 1024 ? 19 : 21 })
+    [ZSTD_c_hashLog]: chooseHashLog(plain.byteLength, dictionary?.byteLength, isQuick)
   }
   const chunkSize = computeOutputBufferBytes(Math.min(plain.byteLength, bundleLimits.pieceBytesMax))
   const options = { params, dictionary, pledgedSrcSize: plain.byteLength, chunkSize }
   return promisify(zlib.zstdCompress)(plain, options)
+}
+
+/**
+ * Returns the size of zstd's hash table, as a power of two. 0 selects the default of the compression level.
+ *
+ * zstd indexes only 8 dictionary bytes per entry, so a large dictionary needs a large table. But glibc's `malloc` keeps a freed table for
+ * the thread that used it, so a peer ends up with one for each thread of Node's pool. Small inputs thus get about one entry for two bytes.
+ */
+export function chooseHashLog(plainBytes: number, dictionaryBytes: number | undefined, isQuick: boolean): number {
+  if (isQuick && dictionaryBytes === undefined) return 0
+  const largestBytes = Math.max(plainBytes, dictionaryBytes ?? 0, 4096)
+  const logMax = isQuick && (dictionaryBytes ?? 0) <= 4 * 1024 * 1024 ? 19 : 21
+  return Math.min(logMax, Math.ceil(Math.log2(largestBytes)) - 1)
 }
 
 /** Decompresses bytes in a background thread. Returns undefined if they are damaged, or as soon as the result exceeds `bytesMax`. */

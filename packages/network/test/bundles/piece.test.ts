@@ -1,6 +1,8 @@
+import { hash } from 'node:crypto'
 import { expect, it } from 'vitest'
 import { hashBundleBytes } from '../../src/bundles/bundle-folder.js'
 import {
+  chooseHashLog,
   chunkNumbersSchema,
   compressZstd,
   decodePiece,
@@ -11,6 +13,17 @@ import {
 it('reads the chunk numbers that it has written as runs', () => {
   expect(chunkNumbersSchema.parse(encodeChunkRuns([0, 1, 5, 9, 10]))).toEqual([0, 1, 5, 9, 10])
 })
+
+it.each([20_000, 131_072, 200_000, 1_000_000])(
+  'makes a small delta of %i bytes with a small hash table',
+  async bytes => {
+    const old = hash('shake128', '', { outputLength: bytes, outputEncoding: 'buffer' })
+    const changed = Buffer.concat([Buffer.from('new'), old.subarray(3)])
+    expect(2 ** chooseHashLog(bytes, bytes, false)).toBeLessThan(bytes)
+    for (const isQuick of [false, true])
+      expect((await compressZstd(changed, old, isQuick)).byteLength).toBeLessThan(bytes / 100)
+  }
+)
 
 it.each(['[[0,1000000000]]', '[[-1000000000,1000000000]]', '[]', '[[0,0]]', '[7]'])(
   'refuses a piece with the chunks %s',
