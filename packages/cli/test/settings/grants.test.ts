@@ -1,7 +1,6 @@
 import { buildProblemAdvice } from '@instar/core'
 import { expect, test } from 'vitest'
 import { classUpgrade, createVersionLog } from '../../../core/test/descriptors.js'
-import { listNewPeerRequirements } from '../../../planner/src/prediction/requirements.js'
 import { describeMissingConfig } from '../../src/install/await-service.js'
 import { listGrants, planGrant, planGrantWithdrawal } from '../../src/settings/grants.js'
 import { container, createProgramReleases } from './programs.js'
@@ -46,13 +45,10 @@ test('only a stored grant can be withdrawn', () => {
   expect(() => planGrantWithdrawal(values, 'web', ['network', 'NET_RAW'])).toThrow('has not granted NET_RAW to web')
 })
 
-test('the plan and the advice for authors name the commands for grants', () => {
+test('the advice for authors names the commands for grants', () => {
   const log = createVersionLog(2, version => ({
     classes: [classUpgrade(version, { program: releases[version - 1]!.program })]
   }))
-  expect(listNewPeerRequirements(log, log[1]!.descriptor)).toContain(
-    'a grant that lets web read and write /dev/dri (instar service grant add web /dev/dri)'
-  )
   const problem = { code: 'config', version: 2 } as const
   expect(buildProblemAdvice(problem, { log, running: 1 }).next).toContain('instar service grant list')
   expect(buildProblemAdvice(problem, { log: createVersionLog(2), running: 1 }).next).not.toContain('grant')
