@@ -1,17 +1,19 @@
 // For each package, the packages that it may import.
+// Every package may also import `formats`.
 // Imports between a listed and an unlisted package are forbidden.
 const arrows = {
+  formats: [],
   core: [],
-  signer: ['core', 'disk'],
-  scheduler: ['core'],
-  'simulator-runtime': ['core', 'disk'],
-  check: ['core', 'sandbox', 'simulator-runtime'],
-  bundler: ['core', 'disk', 'sandbox', 'simulator-runtime', 'check'],
-  images: ['core', 'disk', 'bundler'],
-  rpc: ['core'],
-  disk: ['core'],
+  signer: ['disk'],
+  scheduler: [],
+  'simulator-runtime': ['disk'],
+  check: ['sandbox', 'simulator-runtime'],
+  bundler: ['disk', 'sandbox', 'simulator-runtime', 'check'],
+  images: ['disk', 'bundler'],
+  rpc: [],
+  disk: [],
   network: ['core', 'disk', 'signer', 'rpc'],
-  sandbox: ['core', 'disk'],
+  sandbox: ['disk'],
   driver: ['core', 'disk', 'simulator-runtime', 'rpc', 'sandbox'],
   // The two drivers never import each other. `program` is a plug-in: of the product, only the command imports it.
   host: ['core', 'disk', 'simulator-runtime', 'rpc', 'sandbox', 'driver'],
@@ -30,7 +32,7 @@ const arrows = {
     'host',
     'gateway'
   ],
-  client: ['core', 'rpc', 'simulator-runtime'],
+  client: ['rpc', 'simulator-runtime'],
   dashboard: ['core', 'node'],
   // Of `node`, the planner uses only the type of a status.
   planner: ['core', 'scheduler', 'bundler', 'node'],
@@ -55,7 +57,7 @@ const arrows = {
   bench: ['core', 'signer', 'simulator-runtime', 'bundler', 'rpc', 'node', 'client', 'cli', 'local-network', 'examples']
 }
 
-const pure = '^packages/(core|scheduler|planner)/src/'
+const pure = '^packages/(formats|core|scheduler|planner)/src/'
 // The rules on the host's engine read the built files of the runtime, because those files have no imports of types.
 const runtime = '^packages/simulator-runtime/dist/'
 const entriesWithoutEngine = '(index|peer|codec/index|web/index)[.](js|d[.]ts)$'
@@ -65,10 +67,10 @@ export default {
   forbidden: [
     ...Object.entries(arrows).map(([name, known]) => ({
       name: `arrows-of-${name}`,
-      comment: `${name} may depend on ${known.join(', ') || 'no other package'} (dependencies point inward).`,
+      comment: `${name} may depend on ${['formats', ...known].join(', ')} (dependencies point inward).`,
       severity: 'error',
       from: { path: among([name]) },
-      to: { path: '^packages/', pathNot: among([name, ...known]) }
+      to: { path: '^packages/', pathNot: among([name, 'formats', ...known]) }
     })),
     {
       name: 'arrows-of-unknown',

@@ -2,6 +2,7 @@ import { defineConfig } from 'oxlint'
 
 /** Code in which the time and random numbers are inputs, so that runs are reproducible. */
 const pure = [
+  'packages/formats/src/**',
   'packages/core/src/**',
   'packages/scheduler/src/**',
   'packages/planner/src/**',

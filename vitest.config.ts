@@ -18,7 +18,7 @@ const longestOfLong =
 const jobs = { quick: '**/!(*.slow|*.long).test.ts', slow: '**/*.slow.test.ts', long: '**/*.long.test.ts' }
 
 // The mode `fast` runs the quick tests of these packages, which start neither peers nor hosts.
-const fast = 'packages/{core,disk,rpc,scheduler,signer}/test/**/*.test.ts'
+const fast = 'packages/{core,disk,formats,rpc,scheduler,signer}/test/**/*.test.ts'
 
 /**
  * Returns the files that a mode leaves out. The mode `properties` repeats the searches of the main job with the large budget. The mode

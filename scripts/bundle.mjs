@@ -65,7 +65,7 @@ function keepModuleUrl(code, path) {
 /** Imports each name from the file that defines it. Through the index file of a package, every command would load all its schemas. */
 function skipIndexFiles(code) {
   return code.replace(
-    /^import \{ (.*) \} from '(@instar\/(?:core|disk|driver(?:\/files)?|gateway(?:\/control)?|host|program\/internal|sandbox|network(?:\/store)?|node\/control))';/gm,
+    /^import \{ (.*) \} from '(@instar\/(?:core|disk|driver(?:\/files)?|formats|gateway(?:\/control)?|host|program\/internal|sandbox|network(?:\/store)?|node\/control))';/gm,
     (_, names, from) =>
       names
         .split(', ')

@@ -28,6 +28,7 @@ describe.each(all.map(decoder => [decoder.name, decoder] as const))('the decoder
 
 describe('the registry', () => {
   const packages = [
+    'formats',
     'core',
     'signer',
     'rpc',

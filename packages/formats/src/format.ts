@@ -2,6 +2,7 @@
 
 import { isTokenOrHttpCaller, toCallerNameSeenByService } from './caller-name.js'
 import type { SourceCommit } from './descriptor/source-commit.js'
+import { type Sequence, takeFirst } from './primitives/sorted-list.js'
 
 const timeUnits = [
   ['d', 86_400_000],
@@ -59,6 +60,13 @@ export function describeSourceCommit({ commit, isClean }: SourceCommit): string 
 /** Shortens a peer id to its last eight characters, because all ids share a prefix. The command line replaces this short id with the peer's name. */
 export function shortenPeerId(peer: string): string {
   return isTokenOrHttpCaller(peer) ? toCallerNameSeenByService(peer) : `…${peer.slice(-8)}`
+}
+
+/** Formats a list of peer ids for display: the last eight characters of the first three ids, then the number of remaining peers. */
+export function formatShortPeerIds(peers: Sequence<string>): string {
+  const shown = takeFirst(peers, 3).map(peer => shortenPeerId(peer))
+  const more = peers.length - shown.length
+  return more > 0 ? `${shown.join(', ')} and ${more} more` : shown.join(', ')
 }
 
 /**

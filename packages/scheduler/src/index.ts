@@ -1,4 +1,4 @@
-// Peers load this package into the sandbox for scheduling functions. Its only run-time import must be `@instar/core/for-schedules`, which
+// Peers load this package into the sandbox for scheduling functions. Its only run-time import must be `@instar/formats/for-schedules`, which
 // the sandbox also provides.
 
 export { go, wait, type WaitOptions } from './decision.js'

@@ -1,5 +1,5 @@
 // The public API for authors. Every bundle contains a copy, so this code must be small, free of side effects, and free of Node-only
-// imports. It does not import the index of `@instar/core`, because that would double the time of each bundle build.
+// imports. It does not import the index of `@instar/formats`, because that would double the time of each bundle build.
 export {
   command,
   defineContract,

@@ -79,32 +79,32 @@ export function coreDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
   return [
     {
       name: 'bounded JSON',
-      covers: ['core:parseBoundedJson'],
+      covers: ['formats:parseBoundedJson'],
       seeds: json,
       decode: bytes => parseBoundedJson(bytes, limits)
     },
-    { name: 'descriptor', covers: ['core:parseDescriptor'], seeds: descriptors, decode: parseDescriptor },
+    { name: 'descriptor', covers: ['formats:parseDescriptor'], seeds: descriptors, decode: parseDescriptor },
     {
       name: 'outline',
-      covers: ['core:parseDescriptorOrOutline'],
+      covers: ['formats:parseDescriptorOrOutline'],
       seeds: descriptors,
       decode: parseDescriptorOrOutline
     },
     {
       name: 'manifest',
-      covers: ['core:parseBundleManifest'],
+      covers: ['formats:parseBundleManifest'],
       seeds: [encodeBundleManifest(manifest)],
       decode: bytes => parseBundleManifest(bytes)
     },
     {
       name: 'index of assets',
-      covers: ['core:parseAssetIndex'],
+      covers: ['formats:parseAssetIndex'],
       seeds: [toSeed({ id: 'a'.repeat(20), source: 'public', files: [{ path: '/a/b.js', sha256: 'b'.repeat(64) }] })],
       decode: parseAssetIndex
     },
     {
       name: 'tree of an image',
-      covers: ['core:parseImageTree'],
+      covers: ['formats:parseImageTree'],
       seeds: [
         toSeed([
           { kind: 'folder', path: 'bin', mode: 0o755 },
@@ -115,10 +115,10 @@ export function coreDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
       ],
       decode: bytes => parseImageTree(bytes, manifest)
     },
-    { name: 'announcement', covers: ['core:parseAnnouncement'], seeds: [statement], decode: parseAnnouncement },
+    { name: 'announcement', covers: ['formats:parseAnnouncement'], seeds: [statement], decode: parseAnnouncement },
     {
       name: 'answer of a scheduling function',
-      covers: ['core:parseScheduleDecision'],
+      covers: ['formats:parseScheduleDecision'],
       seeds: [
         toSeed({ decision: 'wait', kind: 'peers', reason: 'waits', waitsFor: [peer], untilMs: 5, lookAgainMs: 9 })
       ],
@@ -126,14 +126,14 @@ export function coreDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
     },
     {
       name: 'ticket',
-      covers: ['core:parseTicket'],
+      covers: ['formats:parseTicket'],
       seeds: [toSeed(encodeTicket({ network, addresses }))],
       decode: bytes => parseTicket(Buffer.from(bytes).toString()),
       mayThrow: isBadTicket
     },
     {
       name: 'ticket with its checksum',
-      covers: ['core:parseTicket'],
+      covers: ['formats:parseTicket'],
       seeds: [toSeed({ addresses, network }), toSeed({ addresses, network, token: `instar_${'A'.repeat(43)}` })],
       seal: body => {
         const whole = Buffer.concat([body, fromHex(sha256Hex(body)).subarray(0, 4)])
@@ -145,13 +145,13 @@ export function coreDecoders({ network }: FuzzedNetwork): readonly Decoder[] {
     },
     {
       name: 'journal',
-      covers: ['core:decodeJournal'],
+      covers: ['formats:decodeJournal'],
       seeds: [Buffer.concat(records), Buffer.concat([...records, Buffer.alloc(700)])],
       decode: decodeJournal
     },
     {
       name: 'journal with its checksums',
-      covers: ['core:decodeJournal'],
+      covers: ['formats:decodeJournal'],
       seeds: [toSeed('started{"epoch":1}'), toSeed('phase{"version":2,"list":[1,"two",null]}')],
       seal: sealRecord,
       decode: decodeJournal

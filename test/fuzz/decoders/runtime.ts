@@ -93,7 +93,7 @@ export function runtimeDecoders(): readonly Decoder[] {
     },
     {
       name: 'traceparent',
-      covers: ['core:parseTraceparent'],
+      covers: ['formats:parseTraceparent'],
       seeds: [Buffer.from('00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01')],
       decode: bytes => parseTraceparent(Buffer.from(bytes).toString()),
       isRead: parsed => parsed !== undefined

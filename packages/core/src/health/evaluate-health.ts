@@ -5,7 +5,7 @@ import { crashLoopThreshold } from './crashes.js'
 import type { Now } from '../now.js'
 import type { InconclusiveTrial, ResponseStats } from './inconclusive.js'
 import { appendProcessName, embedReasonInSentence, fullTextOf, type Reason, type ReasonOrText } from '../reason.js'
-import type { CallErrorCode } from '../call/call-error.js'
+import type { CallErrorCode, FailedCall } from '../call/call-error.js'
 
 // Evaluates the health of a version that is not committed yet (docs/concepts/health.md). The same rules apply before the upgrade, to the
 // version's simulation object, and afterwards, to the object on trial. The signals are crashes, probes, and the error rates of incoming and
@@ -302,14 +302,6 @@ export interface CallStats {
   readonly calls: number
   /** The number of calls that ended with an unexpected error. */
   readonly errors: number
-}
-
-/** The incoming call during which the code failed. `caller` is used only in error messages, and never affects the health evaluation. */
-export interface FailedCall {
-  readonly caller: string
-  readonly method: string
-  /** The revision of the called contract: the version in which that contract first appeared. */
-  readonly revision: number
 }
 
 /** An outgoing call that has ended with an error. */

@@ -153,22 +153,3 @@ export interface ResourceShortage {
   readonly step: PreflightStep
   readonly measuredMonoMs: number
 }
-
-/** A backup of the state of an earlier version, which the operator can restore. */
-export interface OldStateBackup {
-  readonly generation: number
-  /** The version of the code that wrote the state (`ObjectPlan.version`). */
-  readonly version: number
-  readonly chainId: string
-  /** The wall clock time at which the object stopped using this state. The backup lacks all later changes. */
-  readonly sinceMs: number
-  /** The approximate size on disk. */
-  readonly bytes: number
-  /**
-   * Set if this state was in use until the operator restored another backup. The state's last writes then exist nowhere else, so a clean-up
-   * moves this backup to a separate folder instead of deleting it.
-   */
-  readonly isUnique?: true
-  /** The bundles of the state's unfinished conversions. A restored state cannot be read without them. */
-  readonly bundles?: readonly string[]
-}

@@ -1,8 +1,7 @@
 // The record that says why a version does not advance (R18). Each rule computes it from the state, so it is never stored.
 
-import { type Sequence, takeFirst } from '../roster/sorted-list.js'
+import type { Sequence } from '../roster/sorted-list.js'
 import type { WaitKind } from './schedule-inputs.js'
-import { shortenPeerId } from '../format.js'
 import { embedReasonInSentence, type ReasonOrText } from '../reason.js'
 
 /** A gate is a check that can block an upgrade. An upgrade can begin only while all four gates are open (§1). */
@@ -70,11 +69,4 @@ export function toWaitOfOtherStep(wait: Wait | undefined, prefix = ''): Wait | u
 /** Returns the reason of a version that only waits for its turn after another one. A report can replace it with the state of that version. */
 export function describeWaitForVersion(version: number): string {
   return `it waits for version ${version}`
-}
-
-/** Formats a list of peer ids for display: the last eight characters of the first three ids, then the number of remaining peers. */
-export function formatShortPeerIds(peers: Sequence<string>): string {
-  const shown = takeFirst(peers, 3).map(peer => shortenPeerId(peer))
-  const more = peers.length - shown.length
-  return more > 0 ? `${shown.join(', ')} and ${more} more` : shown.join(', ')
 }

@@ -182,3 +182,11 @@ export function toCallError(thrown: unknown, prefix = ''): CallError {
   if (thrown instanceof CallError) return thrown
   return new CallError('Failed', { message: `${prefix}${messageOf(thrown)}`, executed: 'unknown' })
 }
+
+/** The incoming call during which the code failed. `caller` is used only in error messages, and never affects the health evaluation. */
+export interface FailedCall {
+  readonly caller: string
+  readonly method: string
+  /** The revision of the called contract: the version in which that contract first appeared. */
+  readonly revision: number
+}

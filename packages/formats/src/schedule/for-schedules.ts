@@ -1,4 +1,4 @@
-// The entry point `@instar/core/for-schedules`. Peers load it into the sandbox that runs scheduling functions, so its modules must not
+// The entry point `@instar/formats/for-schedules`. Peers load it into the sandbox that runs scheduling functions, so its modules must not
 // import any package.
 
 export { omitUndefined } from '../primitives/defined.js'

@@ -57,8 +57,8 @@ export function listInstallationPaths(): readonly string[] {
   if (cachedInstallationPaths !== undefined) return cachedInstallationPaths
   const resolver = createRequire(import.meta.url)
   const own = dirname(dirname(dirname(fileURLToPath(import.meta.url))))
-  const siblings = ['@instar/core', '@instar/disk', '@instar/rpc', '@instar/sandbox', '@instar/simulator-runtime'].map(
-    name => dirname(realpathSync(resolver.resolve(`${name}/package.json`)))
+  const siblings = ['core', 'disk', 'formats', 'rpc', 'sandbox', 'simulator-runtime'].map(name =>
+    dirname(realpathSync(resolver.resolve(`@instar/${name}/package.json`)))
   )
   return (cachedInstallationPaths = [
     ...new Set([own, ...siblings].flatMap(root => [root, ...listModuleLookupPaths(dirname(root))]))

@@ -17,7 +17,7 @@ export function hashCanonicalJson(value: Json): string {
 }
 
 /**
- * Computes sha-256 in hexadecimal. This is eight times as fast as the portable implementation in `@instar/core`. The speed matters, because
+ * Computes sha-256 in hexadecimal. This is eight times as fast as the portable implementation in `@instar/formats`. The speed matters, because
  * any peer can send data that must be hashed.
  */
 export function nativeSha256Hex(bytes: Uint8Array): string {

@@ -200,7 +200,7 @@ export async function revertStoredEntry(
   }
 }
 
-/** Describes the data that the upgrade and its reverse transform lose. `splitDeclaredLosses` in `@instar/core` parses this text. */
+/** Describes the data that the upgrade and its reverse transform lose. `splitDeclaredLosses` in `@instar/formats` parses this text. */
 export function describeDataLostInRollback(
   roots: readonly TopLevelTypePair[],
   collections: Readonly<Record<'added' | 'byHand' | 'dropped', readonly string[]>>
