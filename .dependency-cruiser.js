@@ -52,9 +52,8 @@ const arrows = {
     'client',
     'dashboard'
   ],
-  'local-network': ['core', 'node', 'client', 'cli'],
-  examples: ['core', 'scheduler', 'simulator-runtime', 'check', 'client', 'dashboard', 'local-network'],
-  bench: ['core', 'signer', 'simulator-runtime', 'bundler', 'rpc', 'node', 'client', 'cli', 'local-network', 'examples']
+  examples: ['core', 'scheduler', 'simulator-runtime', 'check', 'client', 'dashboard', 'cli'],
+  bench: ['core', 'signer', 'simulator-runtime', 'bundler', 'rpc', 'node', 'client', 'cli', 'examples']
 }
 
 const pure = '^packages/(formats|core|scheduler|planner)/src/'

@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type * as localNetwork from '@instar/local-network'
@@ -48,7 +49,10 @@ export function compareWithOtherBuild({
 /** Loads the built code of a clone of Instar, by default of this clone. */
 export async function loadInstarBuild(clone = thisRepositoryRoot): Promise<InstarBuild> {
   const fixture = (name: string): string => join(clone, `packages/bench/dist/fixtures/${name}.js`)
-  const exports = await importFromClone<typeof localNetwork & FormerExports>(clone, 'local-network/dist/index.js')
+  // Up to Instar 0.5.0, the local network is a package of its own.
+  const isSeparate = existsSync(join(clone, 'packages/local-network/package.json'))
+  const file = isSeparate ? 'local-network/dist/index.js' : 'cli/dist/testing.js'
+  const exports = await importFromClone<typeof localNetwork & FormerExports>(clone, file)
   return { ...exports, instarExecutablePath: exports.instarPath ?? exports.instarExecutablePath, clone, fixture }
 }
 

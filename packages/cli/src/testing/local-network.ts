@@ -1,9 +1,10 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { LocalPeer, type LocalPeerStartOptions, runCliCaptured, runInstar } from '@instar/cli'
 import { connect, type Client } from '@instar/client'
 import { encodeTicket, omitUndefined, parseTicket, type TicketInvitation } from '@instar/core'
 import { createTemporaryFolder } from '@instar/node/control'
+import { LocalPeer, type LocalPeerStartOptions, runInstar } from '../local/local-peer.js'
+import { runCliCaptured } from '../run.js'
 
 export interface LocalNetworkInit {
   /** Paths of the modules that define the classes of version 1. */

@@ -2,7 +2,7 @@ import { spawn, type ChildProcessByStdio } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import type { Readable, Writable } from 'node:stream'
-import { instarExecutablePath } from '@instar/cli'
+import { instarExecutablePath } from '../local/local-peer.js'
 
 /** One line of `instar dev --json`. Each type has only some of the fields. */
 export interface DevReport {
