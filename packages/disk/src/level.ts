@@ -1,7 +1,8 @@
 // This entry point opens a LevelDB database only after checking its files, because LevelDB itself skips damaged data without an error.
+// The caller creates the database. So this package does not depend on `level`, and the signer installs no native module.
 export { copyDatabase, shareDatabase } from './level/copy-database.js'
 export { keepDatabaseFilesOpen } from './level/keep-files-open.js'
-export { readLevelManifest } from './level/manifest.js'
+export { type DamageErrorFactory, readLevelManifest } from './level/manifest.js'
 export {
   type BinaryLevelDatabase,
   type LevelSnapshot,
@@ -10,5 +11,4 @@ export {
   syncLevelLogs,
   syncOlderLevelLogs
 } from './level/open-verified.js'
-export { AutoReopeningDatabase, type KeyValueChange } from './level/reopening-database.js'
 export { TableVerifier } from './level/table.js'

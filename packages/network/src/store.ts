@@ -19,5 +19,6 @@ export {
   ownCertificatesKey
 } from './store/data-directory.js'
 export { readOrCreateIdentityKey } from './store/identity.js'
+export { AutoReopeningDatabase } from './store/reopening-database.js'
 export { PeerDatabase } from './store/store.js'
 export { assertSupportedDataFormat, toPeerStartError, writeReleaseMarker } from './store/release-marker.js'

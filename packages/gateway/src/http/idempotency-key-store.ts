@@ -1,6 +1,6 @@
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import { InstarError } from '@instar/core'
-import { AutoReopeningDatabase } from '@instar/disk/level'
+import { AutoReopeningDatabase } from '@instar/network/store'
 import type { BufferedResponse } from './problem.js'
 
 /** The stored record of one Idempotency-Key: the request's hash and, once it is known, the response. */

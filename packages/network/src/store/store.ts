@@ -1,7 +1,7 @@
 import { omitUndefined, sha256Hex } from '@instar/core'
 import { translateDiskErrors } from '@instar/disk'
-import { AutoReopeningDatabase, type KeyValueChange } from '@instar/disk/level'
 import type { AuditLogHead } from './audit-line.js'
+import { AutoReopeningDatabase, type KeyValueChange } from './reopening-database.js'
 import {
   createDamagedFileError,
   createDamagedRecordError,

@@ -1,11 +1,9 @@
 import { readdir, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ignoreMissingFile } from '@instar/core'
+import { writeFileSynced } from '@instar/disk'
+import { type DamageErrorFactory, openVerifiedDatabase, syncOlderLevelLogs, TableVerifier } from '@instar/disk/level'
 import { Level } from 'level'
-import { writeFileSynced } from '../durable-file.js'
-import type { DamageErrorFactory } from './manifest.js'
-import { openVerifiedDatabase, syncOlderLevelLogs } from './open-verified.js'
-import { TableVerifier } from './table.js'
 
 /** The new value of a key. `undefined` deletes the key. */
 export type KeyValueChange = readonly [key: string, value: Uint8Array | undefined]
