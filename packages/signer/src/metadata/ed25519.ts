@@ -27,7 +27,7 @@ export function verifyEd25519(key: Uint8Array, message: Uint8Array, signature: U
   )
 }
 
-/** Returns libsodium, or undefined if it has no build for this machine. */
+/** Returns libsodium, or undefined if it is not installed or has no build for this machine. Only `@instar/cli` depends on it. */
 export function maybeLoadSodium(): Sodium | undefined {
   try {
     return createRequire(import.meta.url)('sodium-native') as Sodium
