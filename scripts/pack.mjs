@@ -1,13 +1,13 @@
 // Packs packages into files that npm can install alone. Writes the files to the folder in which npm was started.
 //
-//   npm run pack [client] [simulator-runtime] [check] [scheduler] [node] [cli] [server]
+//   npm run pack [client] [simulator-runtime] [check] [scheduler] [signer] [node] [cli] [server]
 //
 // `server` is an archive with its own Node instead. It is packed only if it is named.
 
 import { packInstarPackage } from '../packages/cli/dist/project/pack-package.js'
 import { packServer } from './pack-server.mjs'
 
-const packages = ['client', 'simulator-runtime', 'check', 'scheduler', 'node', 'cli']
+const packages = ['client', 'simulator-runtime', 'check', 'scheduler', 'signer', 'node', 'cli']
 const known = [...packages, 'server']
 const destination = process.env.INIT_CWD ?? process.cwd()
 const asked = process.argv.slice(2)

@@ -1,0 +1,109 @@
+// Installs packed packages into an empty project, without a registry. The project gets only the dependencies that the packed files
+// declare, so a missing dependency fails as it would for a user.
+
+import { execFile } from 'node:child_process'
+import { copyFileSync, existsSync, linkSync, mkdirSync, readdirSync, readFileSync } from 'node:fs'
+import { rm, writeFile } from 'node:fs/promises'
+import { dirname, join, relative } from 'node:path'
+import { promisify } from 'node:util'
+import { createTemporaryFolder } from '@instar/disk'
+import { errorCodeOf } from '@instar/formats'
+import { onTestFinished } from 'vitest'
+import { packInstarPackage } from '../../packages/cli/src/project/pack-package.js'
+
+type Manifest = Partial<Record<'dependencies' | 'optionalDependencies', Record<string, string>>> & { version: string }
+
+/** A project outside the clone. It is removed when the test ends. */
+export interface PackedProject {
+  readonly folder: string
+  /** The names of all installed packages, including those inside the packed files. */
+  readonly packages: readonly string[]
+}
+
+const clone = join(import.meta.dirname, '../..')
+const run = promisify(execFile)
+const readManifest = (folder: string) => JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8')) as Manifest
+
+/** Installs packages by their full names. It packs Instar's packages as `npm run pack` does, and takes all others from the clone. */
+export async function installPackedProject(...names: readonly string[]): Promise<PackedProject> {
+  const folder = createTemporaryFolder('instar-packed-')
+  onTestFinished(() => rm(folder, { recursive: true, force: true, maxRetries: 5 }))
+  const isOwn = (name: string): boolean => name.startsWith('@instar/')
+  const packages = new Set(names)
+  const sources = new Set(names.filter(name => !isOwn(name)).map(name => join(clone, 'node_modules', name)))
+  for (const name of names.filter(isOwn)) {
+    const target = join(folder, 'node_modules', name)
+    mkdirSync(target, { recursive: true })
+    await run('tar', [
+      '-xzf',
+      join(folder, await packInstarPackage(name, folder)),
+      '--strip-components=1',
+      '-C',
+      target
+    ])
+    for (const [dependency, version] of Object.entries(readManifest(target).dependencies ?? {})) {
+      packages.add(dependency)
+      if (isOwn(dependency)) continue
+      const source = join(clone, 'node_modules', dependency)
+      if (!version.endsWith(readManifest(source).version)) throw new Error(`${source} is not version ${version}`)
+      sources.add(source)
+    }
+  }
+  for (const source of sources) {
+    linkPackage(source, join(folder, relative(clone, source)))
+    const { dependencies, optionalDependencies } = readManifest(source)
+    for (const name of Object.keys({ ...dependencies, ...optionalDependencies })) {
+      const found = findPackage(name, source)
+      if (found === undefined) continue // made for another platform
+      sources.add(found)
+      packages.add(name)
+    }
+  }
+  return { folder, packages: [...packages].sort() }
+}
+
+/**
+ * Runs the first `js` block of an installed package's README in the project.
+ * @returns the printed lines, and the lines that the comments after `console.log(…)` promise
+ */
+export async function runReadmeExample(
+  { folder }: PackedProject,
+  name: string,
+  nodeOptions: readonly string[] = []
+): Promise<{ printed: string[]; promised: string[] }> {
+  const readme = readFileSync(join(folder, 'node_modules', name, 'README.md'), 'utf8')
+  const code = /^```js\n([\s\S]*?)^```/m.exec(readme)?.[1]
+  if (code === undefined) throw new Error(`the README of ${name} has no example`)
+  await writeFile(join(folder, 'example.mjs'), code)
+  // Vitest sets NODE_PATH, through which `require` would find the packages of the clone.
+  const env = { ...process.env, NODE_PATH: '' }
+  const { stdout } = await run(process.execPath, [...nodeOptions, 'example.mjs'], { cwd: folder, env })
+  return { printed: stdout.trimEnd().split('\n'), promised: code.match(/(?<=console\.log\(.*\) \/\/ ).*/g) ?? [] }
+}
+
+/** Searches like Node: in the node_modules of a folder, and of every folder above it in the clone. */
+function findPackage(name: string, from: string): string | undefined {
+  const folder = join(from, 'node_modules', name)
+  if (existsSync(folder)) return folder
+  return from === clone ? undefined : findPackage(name, dirname(from))
+}
+
+/** Makes hard links to a package's files. Through a symbolic link, Node would find the other packages of the clone. */
+function linkPackage(source: string, target: string): void {
+  mkdirSync(target, { recursive: true })
+  for (const entry of readdirSync(source, { withFileTypes: true })) {
+    const [from, to] = [join(source, entry.name), join(target, entry.name)]
+    if (entry.isFile()) linkOrCopy(from, to)
+    else if (entry.isDirectory() && entry.name !== 'node_modules') linkPackage(from, to)
+  }
+}
+
+function linkOrCopy(from: string, to: string): void {
+  try {
+    linkSync(from, to)
+  } catch (error) {
+    // A hard link cannot cross file systems, or point to a file of another user.
+    if (errorCodeOf(error) !== 'EXDEV' && errorCodeOf(error) !== 'EPERM') throw error
+    copyFileSync(from, to)
+  }
+}
