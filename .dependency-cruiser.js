@@ -33,7 +33,7 @@ const arrows = {
     'gateway'
   ],
   client: ['rpc', 'simulator-runtime'],
-  dashboard: ['core', 'node'],
+  dashboard: ['node'],
   // Of `node`, the planner uses only the type of a status.
   planner: ['core', 'scheduler', 'bundler', 'node'],
   cli: [
@@ -52,7 +52,7 @@ const arrows = {
     'client',
     'dashboard'
   ],
-  examples: ['core', 'scheduler', 'simulator-runtime', 'check', 'client', 'dashboard', 'cli'],
+  examples: ['scheduler', 'simulator-runtime', 'check', 'client', 'dashboard', 'cli'],
   bench: ['core', 'signer', 'simulator-runtime', 'bundler', 'rpc', 'node', 'client', 'cli', 'examples']
 }
 

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { SortedList } from '../../src/roster/sorted-list.js'
+import { SortedList } from '../src/primitives/sorted-list.js'
 
 it('matches a sorted array after every change, while chunks are split and removed', () => {
   fc.assert(

@@ -2,7 +2,7 @@
 export { type BundleManifest, computeBundleId, type Descriptor, InstarError } from '@instar/formats'
 export { describeProposal, listProposalWarnings } from './authoring/describe-proposal.js'
 export { buildNextDescriptorHeader, type UpgradeChange } from './authoring/kinds/upgrade.js'
-export { createNetwork, type CreatedNetwork } from './authoring/network.js'
+export { createNetwork, type CreatedNetwork, type CreateNetworkInit } from './authoring/network.js'
 export type { OnlineKeys } from './authoring/online-signing.js'
 export { encodeProposal, parseProposal } from './authoring/proposal-file.js'
 export type { Proposal, ProposalOf } from './authoring/proposal.js'
@@ -11,9 +11,10 @@ export {
   buildPublishableDocuments,
   hasEnoughSignatures,
   signProposal,
-  type PublishableDocuments
+  type PublishableDocuments,
+  type SignProposalInit
 } from './authoring/sign.js'
-export { createKeystore, loadKeystore, type Keystore } from './keys/keystore.js'
+export { createKeystore, loadKeystore, type Keystore, type LoadKeystoreOptions } from './keys/keystore.js'
 export { openSigningLedger, type SigningLedger } from './keys/ledger.js'
 export type { PublicKey } from './metadata/public-key.js'
 export type { Signer } from './keys/signer.js'

@@ -54,6 +54,7 @@ export class SortedList<T> implements Sequence<T> {
     return this.#revision
   }
 
+  /** Whether the list contains the item. */
   has(item: T): boolean {
     const { chunk, index } = this.#find(each => this.#isBefore(each, item))
     return chunk[index] === item
@@ -69,6 +70,7 @@ export class SortedList<T> implements Sequence<T> {
     return found
   }
 
+  /** Inserts an item at its place in the order. The list must not contain the item yet. */
   add(item: T): void {
     const { chunk, chunkIndex, index } = this.#find(each => this.#isBefore(each, item))
     if (index === chunk.length) chunk.push(item)
@@ -109,6 +111,7 @@ export class SortedList<T> implements Sequence<T> {
     return chunk.length >= Math.min(count, this.#length) ? chunk.slice(0, count) : takeFirst(this, count)
   }
 
+  /** Copies all items, in order. */
   toArray(): T[] {
     const items = new Array<T>(this.#length)
     let index = 0
@@ -116,6 +119,7 @@ export class SortedList<T> implements Sequence<T> {
     return items
   }
 
+  /** Iterates over the items, in order. */
   [Symbol.iterator](): Iterator<T> {
     return flattenIterables(this.#chunks)
   }
