@@ -2,9 +2,9 @@
 // declare, so a missing dependency fails as it would for a user.
 
 import { execFile } from 'node:child_process'
-import { copyFileSync, existsSync, linkSync, mkdirSync, readdirSync, readFileSync } from 'node:fs'
+import { copyFileSync, existsSync, globSync, linkSync, mkdirSync, readdirSync, readFileSync } from 'node:fs'
 import { rm, writeFile } from 'node:fs/promises'
-import { dirname, join, relative } from 'node:path'
+import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { createTemporaryFolder } from '@instar/disk'
 import { errorCodeOf } from '@instar/formats'
@@ -30,7 +30,16 @@ export async function installPackedProject(...names: readonly string[]): Promise
   onTestFinished(() => rm(folder, { recursive: true, force: true, maxRetries: 5 }))
   const isOwn = (name: string): boolean => name.startsWith('@instar/')
   const packages = new Set(names)
-  const sources = new Set(names.filter(name => !isOwn(name)).map(name => join(clone, 'node_modules', name)))
+  /** For each third-party package of the project, its folder in the clone. */
+  const sources = new Map<string, string>()
+  const add = (name: string, source: string | undefined, user: string): void => {
+    const visible = findPackage(name, user, path => sources.has(path))
+    if (source === undefined || (visible !== undefined && sources.get(visible) === source)) return
+    // As in npm, a second version goes into the package that needs it.
+    sources.set(join(visible === undefined ? folder : user, 'node_modules', name), source)
+    packages.add(name)
+  }
+  for (const name of names.filter(each => !isOwn(each))) add(name, findPackage(name, clone), folder)
   for (const name of names.filter(isOwn)) {
     const target = join(folder, 'node_modules', name)
     mkdirSync(target, { recursive: true })
@@ -42,22 +51,16 @@ export async function installPackedProject(...names: readonly string[]): Promise
       target
     ])
     for (const [dependency, version] of Object.entries(readManifest(target).dependencies ?? {})) {
-      packages.add(dependency)
-      if (isOwn(dependency)) continue
-      const source = join(clone, 'node_modules', dependency)
-      if (!version.endsWith(readManifest(source).version)) throw new Error(`${source} is not version ${version}`)
-      sources.add(source)
+      if (isOwn(dependency)) packages.add(dependency)
+      else add(dependency, findPinnedPackage(dependency, version), target)
     }
   }
-  for (const source of sources) {
-    linkPackage(source, join(folder, relative(clone, source)))
+  for (const [target, source] of sources) {
+    linkPackage(source, target)
     const { dependencies, optionalDependencies } = readManifest(source)
-    for (const name of Object.keys({ ...dependencies, ...optionalDependencies })) {
-      const found = findPackage(name, source)
-      if (found === undefined) continue // made for another platform
-      sources.add(found)
-      packages.add(name)
-    }
+    // The clone lacks the optional packages of other platforms.
+    for (const name of Object.keys({ ...dependencies, ...optionalDependencies }))
+      add(name, findPackage(name, source), target)
   }
   return { folder, packages: [...packages].sort() }
 }
@@ -81,11 +84,20 @@ export async function runReadmeExample(
   return { printed: stdout.trimEnd().split('\n'), promised: code.match(/(?<=console\.log\(.*\) \/\/ ).*/g) ?? [] }
 }
 
-/** Searches like Node: in the node_modules of a folder, and of every folder above it in the clone. */
-function findPackage(name: string, from: string): string | undefined {
+/** Searches like Node: in the node_modules of a folder, and of every folder above it. */
+function findPackage(name: string, from: string, exists: (path: string) => boolean = existsSync): string | undefined {
   const folder = join(from, 'node_modules', name)
-  if (existsSync(folder)) return folder
-  return from === clone ? undefined : findPackage(name, dirname(from))
+  if (exists(folder)) return folder
+  return from === dirname(from) ? undefined : findPackage(name, dirname(from), exists)
+}
+
+/** Finds the version that Instar's packages use. The root of the clone may have another version, for a development tool. */
+function findPinnedPackage(name: string, version: string): string {
+  const found = globSync(`{.,packages/*}/node_modules/${name}`, { cwd: clone })
+    .map(path => join(clone, path))
+    .find(path => version.split('@').at(-1) === readManifest(path).version)
+  if (found === undefined) throw new Error(`the clone has not installed ${name} ${version}`)
+  return found
 }
 
 /** Makes hard links to a package's files. Through a symbolic link, Node would find the other packages of the clone. */
