@@ -3,7 +3,7 @@
 
 import { execFileSync } from 'node:child_process'
 import { dirname, join } from 'node:path'
-import { DevProcess } from '@instar/local-network'
+import { DevProcess } from '@instar/cli/testing'
 import { chromium } from 'playwright-core'
 
 const root = dirname(import.meta.dirname)

@@ -11,7 +11,7 @@ import { dirname, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { runCliCaptured } from '@instar/cli'
 import { serveDashboard } from '@instar/dashboard'
-import { createLocalNetwork } from '@instar/local-network'
+import { createLocalNetwork } from '@instar/cli/testing'
 import { chromium } from 'playwright-core'
 
 const root = dirname(import.meta.dirname)

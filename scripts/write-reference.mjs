@@ -7,7 +7,7 @@ import { globSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import ts from 'typescript'
 import { createCliProgram, generateCliReference } from '../packages/cli/dist/index.js'
-import { isRetryable } from '../packages/core/dist/index.js'
+import { isRetryable } from '../packages/formats/dist/index.js'
 
 /** The sections of the page on limits. Each lists constants in packages/X/src, which hold a number or an object of numbers. */
 const limitSections = {

@@ -2,8 +2,8 @@
 
 import { readdir, readFile, readlink } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Json } from '@instar/core'
-import { createLocalNetwork, LocalPeer, runInstar, type LocalNetwork } from '@instar/local-network'
+import type { Json } from '@instar/formats'
+import { createLocalNetwork, LocalPeer, runInstar, type LocalNetwork } from '@instar/cli/testing'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { listHostPids } from '../fixtures/processes.js'

@@ -1,9 +1,9 @@
 // An attacker that is not a member, and has only the public ticket. It requests data over every protocol, and tries to make the members
 // connect to it.
 
-import { parseTicket } from '@instar/core'
+import { parseTicket } from '@instar/formats'
 import { exchangeHellos, Libp2pTransport, rpcProtocol } from '@instar/rpc'
-import { createEmptyTrustState, summariseTrustHeads } from '@instar/signer'
+import { createEmptyTrustState, summariseTrustHeads } from '@instar/signer/internal'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { lpStream } from '@libp2p/utils'
 import { multiaddr } from '@multiformats/multiaddr'

@@ -1,6 +1,6 @@
 // A peer's announcement can contain arbitrary text, which operators see in the status. That text must not be able to control their
 // terminal.
-import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterEach, expect, test } from 'vitest'
 import { sealAnnouncement } from '../../packages/network/src/overlay/announcement-envelope.js'
 import { createAnnouncementContent, startPeer, stopPeers } from '../../packages/network/test/peers.js'

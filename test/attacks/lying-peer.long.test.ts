@@ -3,7 +3,7 @@
 
 import { readdir, readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { computeBundleId, encodeBundleManifest } from '@instar/core'
+import { computeBundleId, encodeBundleManifest } from '@instar/formats'
 import { Channel, Libp2pTransport } from '@instar/rpc'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import {

@@ -2,7 +2,7 @@
 // unit tests of packages/node cover each attack in detail.
 
 import { connect, type Socket } from 'node:net'
-import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { startAttacker, type Attacker } from '../fixtures/attacker.js'
 import { loadTrustState } from '../fixtures/forgeries.js'

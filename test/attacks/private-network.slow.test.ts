@@ -1,7 +1,7 @@
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { connect } from '@instar/client'
-import { LocalPeer } from '@instar/local-network'
+import { LocalPeer } from '@instar/cli/testing'
 import { peerIdFromString } from '@libp2p/peer-id'
 import { expect, onTestFinished, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'

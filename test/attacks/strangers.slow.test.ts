@@ -1,4 +1,4 @@
-import { LocalPeer } from '@instar/local-network'
+import { LocalPeer } from '@instar/cli/testing'
 import { expect, onTestFinished, test } from 'vitest'
 import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
 import { startProbingStranger } from './curious-stranger.js'

@@ -1,7 +1,7 @@
-import type { CallErrorCode, CallErrorDetail } from '@instar/core'
+import type { CallErrorCode, CallErrorDetail } from '@instar/formats'
 import type { Client, UntypedCall } from '@instar/client'
 import { colorSet } from '@instar/examples'
-import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { intSetModule } from '../fixtures/modules.js'
 

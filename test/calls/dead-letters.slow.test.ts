@@ -1,4 +1,4 @@
-import { runInstar, type LocalPeer } from '@instar/local-network'
+import { runInstar, type LocalPeer } from '@instar/cli/testing'
 import { expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'

@@ -1,5 +1,5 @@
 import { connect } from '@instar/client'
-import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { createBreakableDialler } from '../fixtures/breakable-line.js'
 import { counter } from '../fixtures/counter.js'

@@ -2,7 +2,7 @@
 
 import { gzipSync } from 'node:zlib'
 import { createClient, type FetchClientOptions } from '@instar/client/fetch'
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { fromResultEnvelope, toRequestEnvelope } from '@instar/host'
 import { command, defineContract, get, json, query, type Contract } from '@instar/simulator-runtime'
 import { decodeValue, encodeValue, openSessionMethodName } from '@instar/simulator-runtime/codec'

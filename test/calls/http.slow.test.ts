@@ -1,4 +1,4 @@
-import { runInstar } from '@instar/local-network'
+import { runInstar } from '@instar/cli/testing'
 import { expect, test } from 'vitest'
 import { network } from '../fixtures/network.js'
 import { idempotencyHeader, peer, sendRequest, startHttpPeer, untilServes, versionHeader } from './http.js'

@@ -1,6 +1,6 @@
 // Shared set-up and helpers for the tests of the HTTP port.
 
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
 

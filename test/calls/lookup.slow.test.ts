@@ -1,6 +1,6 @@
 import { writeFile } from 'node:fs/promises'
 import { connect } from '@instar/client'
-import { parseTicket } from '@instar/core'
+import { parseTicket } from '@instar/formats'
 import { Overlay } from '@instar/network'
 import { createPeer, type PeerOptions } from '@instar/node'
 import { expect, onTestFinished, test, vi } from 'vitest'

@@ -1,7 +1,7 @@
 import { connect } from 'node:net'
 import { text } from 'node:stream/consumers'
 import type { Client } from '@instar/client'
-import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { neighbour } from '../fixtures/neighbour.js'

@@ -1,4 +1,4 @@
-import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { relay } from '../fixtures/relay.js'

@@ -1,4 +1,4 @@
-import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import type { QueuedCallSummary } from '@instar/node/control'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { branch } from '../fixtures/branch.js'

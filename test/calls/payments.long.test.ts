@@ -1,4 +1,4 @@
-import { runInstar, type LocalPeer } from '@instar/local-network'
+import { runInstar, type LocalPeer } from '@instar/cli/testing'
 import { describe, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { network } from '../fixtures/network.js'

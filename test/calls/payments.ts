@@ -1,6 +1,6 @@
 // Shared set-up and helpers for the tests of payments between bank branches.
 
-import type { LocalNetwork, LocalPeer } from '@instar/local-network'
+import type { LocalNetwork, LocalPeer } from '@instar/cli/testing'
 import { beforeEach, expect } from 'vitest'
 import { branch } from '../fixtures/branch.js'
 import { fixtureModule } from '../fixtures/modules.js'

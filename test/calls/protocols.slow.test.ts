@@ -1,8 +1,8 @@
 // The same calls over every protocol.
 
 import { createClient } from '@instar/client/fetch'
-import { CallError } from '@instar/core'
-import { runInstar } from '@instar/local-network'
+import { CallError } from '@instar/formats'
+import { runInstar } from '@instar/cli/testing'
 import { expect, test } from 'vitest'
 import { network } from '../fixtures/network.js'
 import { outcomes, type Ending } from '../fixtures/outcomes.js'

@@ -1,12 +1,12 @@
+import type { RoutingTable } from '@instar/core'
 import {
   CallError,
   findCalledContractId,
   sha256Hex,
   type CallErrorCode,
   type CallErrorDetail,
-  type RoutingTable,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { describe, expect, test } from 'vitest'
 import {
@@ -17,7 +17,7 @@ import {
   gatewayUpgrade,
   patchOfCounter2,
   twinUpgrade
-} from '../../packages/core/test/descriptors.js'
+} from '../../packages/formats/test/descriptors.js'
 import { OutgoingRpc, type OutgoingRpcCall, type OutgoingRpcInit } from '../../packages/gateway/src/rpc/outgoing.js'
 
 interface Receiver extends Partial<CallErrorDetail> {

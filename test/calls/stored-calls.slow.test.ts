@@ -1,5 +1,5 @@
-import type { Json } from '@instar/core'
-import { runInstar, type LocalPeer } from '@instar/local-network'
+import type { Json } from '@instar/formats'
+import { runInstar, type LocalPeer } from '@instar/cli/testing'
 import { expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'

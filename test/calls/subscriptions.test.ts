@@ -3,7 +3,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { CallError, type Token } from '@instar/core'
+import { CallError, type Token } from '@instar/formats'
 import type { HostCallHeader } from '@instar/driver'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'

@@ -1,5 +1,5 @@
 import type { Client } from '@instar/client'
-import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { alarms } from '../fixtures/alarms/v1.js'
 import { fixtureModule } from '../fixtures/modules.js'

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { expect, test } from 'vitest'
 import { fetchMetrics } from '../fixtures/metrics.js'
 import { needs } from '../fixtures/needs.js'

@@ -1,7 +1,7 @@
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
-import { instarExecutablePath, type LocalPeer } from '@instar/local-network'
+import { instarExecutablePath, type LocalPeer } from '@instar/cli/testing'
 import axe from 'axe-core'
 import { chromium, type Browser, type Page } from 'playwright-core'
 import { expect, onTestFinished } from 'vitest'

@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import type { Page } from 'playwright-core'
 import { expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'

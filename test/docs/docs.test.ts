@@ -2,7 +2,7 @@
 
 import { existsSync, globSync, readdirSync, readFileSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
-import { versionPhases } from '@instar/core'
+import { versionPhases } from '@instar/formats'
 import { describe, expect, test } from 'vitest'
 
 const root = join(import.meta.dirname, '../..')
@@ -79,7 +79,7 @@ describe('citations', () => {
   test('every rule, section, decision and page that a file cites exists', () => {
     const code = find('*.{ts,js,mjs}', `${folders}/**/*.{ts,mjs,sh}`, '{.ci,bin}/*')
     const files = [...pages, ...code].filter(file => join(root, file) !== import.meta.filename)
-    expect(files).toContain('packages/core/src/errors.ts')
+    expect(files).toContain('packages/formats/src/errors.ts')
     expect(files.flatMap(file => unresolved(read(file)).map(cited => `${file} cites ${cited}`))).toEqual([])
   })
 

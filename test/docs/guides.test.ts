@@ -1,7 +1,7 @@
 // These tests compare the pages for authors and operators with the code that they quote.
 
 import { globSync } from 'node:fs'
-import { defaultTiming } from '@instar/core'
+import { defaultTiming } from '@instar/formats'
 import { expect, test } from 'vitest'
 import { guidePaths, readRepositoryFile, repositoryRoot } from './guides.js'
 

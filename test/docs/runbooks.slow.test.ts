@@ -11,8 +11,8 @@ import {
   encodeDescriptor,
   omitUndefined,
   sha256Hex
-} from '@instar/core'
-import { createLocalNetwork, LocalPeer, runInstar } from '@instar/local-network'
+} from '@instar/formats'
+import { createLocalNetwork, LocalPeer, runInstar } from '@instar/cli/testing'
 import {
   authorizedKeyIds,
   buildNextDescriptorHeader,
@@ -36,7 +36,7 @@ import {
   type MetadataRole,
   type Proposal,
   type TrustState
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { startFakePeer, type FakePeer } from '../../packages/cli/test/fake-peer.js'
 import { signDocument } from '../../packages/signer/src/authoring/document-bodies.js'

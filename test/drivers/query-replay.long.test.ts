@@ -1,10 +1,9 @@
 // The replay of a class's queries, with real host processes and without a peer.
 
-import { isBlockingFinding } from '@instar/core'
+import { type HostPlan, isBlockingFinding } from '@instar/formats'
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { HostPlan } from '@instar/core'
 import { ScratchFolderManager } from '@instar/disk'
 import { RecentQuerySampler } from '@instar/gateway'
 import { ClassDriver } from '@instar/host'

@@ -2,7 +2,7 @@
 
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { defaultModuleBundleId, type HostPlan, type ObjectPlan } from '@instar/core'
+import { defaultModuleBundleId, type HostPlan, type ObjectPlan } from '@instar/formats'
 import { dataPaths, ScratchFolderManager } from '@instar/disk'
 import type { Driver, ServiceExit } from '@instar/driver'
 import { ClassDriver } from '@instar/host'

@@ -1,4 +1,4 @@
-import { runInstar } from '@instar/local-network'
+import { runInstar } from '@instar/cli/testing'
 import { describe, expect, test } from 'vitest'
 import { fetchMetrics } from '../fixtures/metrics.js'
 import {

@@ -1,8 +1,8 @@
 // Shared set-up and helpers for the tests of faulty methods.
 
 import type { Client } from '@instar/client'
-import { CallError, type CallErrorCode } from '@instar/core'
-import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { CallError, type CallErrorCode } from '@instar/formats'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterAll, beforeAll, expect } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 

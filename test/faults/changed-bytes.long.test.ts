@@ -3,7 +3,7 @@
 
 import { cp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join, relative } from 'node:path'
-import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { createSeededRandom, seed } from '../draw.js'
 import { fixtureModule } from '../fixtures/modules.js'

@@ -2,7 +2,7 @@
 // them.
 
 import { join } from 'node:path'
-import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterEach, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { needs } from '../fixtures/needs.js'

@@ -2,7 +2,7 @@
 
 import { cp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { createLocalNetwork, type LocalNetwork, type LocalPeer, type PublishInit } from '@instar/local-network'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer, type PublishInit } from '@instar/cli/testing'
 import { afterEach, beforeEach, expect } from 'vitest'
 import { createClassLedgerCallers } from '../fixtures/ledger/callers.js'
 import { fixtureModule } from '../fixtures/modules.js'

@@ -4,7 +4,7 @@
 
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
 import { createSeededRandom, sampleCases, seed } from '../draw.js'
 import type { RunningLoad } from '../fixtures/ledger/callers.js'

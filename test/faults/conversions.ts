@@ -3,7 +3,7 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { runCliCaptured } from '@instar/cli'
-import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { expect } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { NotebookCallers } from '../fixtures/notebook/callers.js'

@@ -1,7 +1,7 @@
 // These tests kill the process of a peer (SIGKILL) before and after each step of an upgrade. A single peer goes through all steps: after
 // each restart, it continues the upgrade until the next kill.
 
-import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { modules } from '../fixtures/faulty/modules.js'
 import { killNow, listHostPids } from '../fixtures/processes.js'

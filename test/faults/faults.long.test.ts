@@ -1,7 +1,7 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { colorSet, intSet } from '@instar/examples'
-import { runInstar, type LocalPeer } from '@instar/local-network'
+import { runInstar, type LocalPeer } from '@instar/cli/testing'
 import { describe, expect, it } from 'vitest'
 import { modules } from '../fixtures/faulty/modules.js'
 import { contains, fastRetries, insert, publish, startNetwork, waitTimeoutMs } from './faults.js'

@@ -1,5 +1,5 @@
 import { connect } from '@instar/client'
-import { encodeTicket, parseTicket } from '@instar/core'
+import { encodeTicket, parseTicket } from '@instar/formats'
 import { intSet } from '@instar/examples'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { modules } from '../fixtures/faulty/modules.js'

@@ -1,6 +1,6 @@
 // Shared set-up and helpers for the tests that inject a single fault.
 
-import type { LocalNetwork, LocalPeer, LocalPeerStartOptions, PublishInit } from '@instar/local-network'
+import type { LocalNetwork, LocalPeer, LocalPeerStartOptions, PublishInit } from '@instar/cli/testing'
 import { modules } from '../fixtures/faulty/modules.js'
 import { createNetwork } from '../fixtures/network.js'
 

@@ -2,7 +2,7 @@
 // test frees the space again. The peer must not crash or need a restart, every acknowledged call must remain, and the upgrade must
 // continue.
 
-import type { LocalNetwork, LocalPeer } from '@instar/local-network'
+import type { LocalNetwork, LocalPeer } from '@instar/cli/testing'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { sampleCases } from '../draw.js'
 import { needs } from '../fixtures/needs.js'

@@ -4,7 +4,7 @@
 // - The status must say what happened.
 // - Without the fault, the upgrade must continue.
 
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import type { PeerStatus } from '@instar/node/control'
 import { afterEach, describe, expect, it } from 'vitest'
 import { sampleCases } from '../draw.js'

@@ -1,7 +1,7 @@
 // Shared set-up and helpers for the tests of faulty host processes.
 
-import { omitUndefined } from '@instar/core'
-import type { LocalPeer } from '@instar/local-network'
+import { omitUndefined } from '@instar/formats'
+import type { LocalPeer } from '@instar/cli/testing'
 import type { PeerStatus } from '@instar/node/control'
 import { afterAll, afterEach, beforeAll, expect } from 'vitest'
 import type { LedgerCallers } from '../fixtures/ledger/callers.js'

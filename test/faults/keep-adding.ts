@@ -1,5 +1,5 @@
 import { expect } from 'vitest'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import type { CallInit, LedgerCallers } from '../fixtures/ledger/callers.js'
 
 /** Background callers of version 1. Any error that they see fails the test, because faults of an uncommitted version 2 must not affect them (P2). */

@@ -3,7 +3,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { sha256Hex, useAndClose } from '@instar/core'
+import { sha256Hex, useAndClose } from '@instar/formats'
 import { PeerDatabase } from '@instar/network/store'
 import { expect, it, onTestFinished } from 'vitest'
 import { needs } from '../fixtures/needs.js'

@@ -1,4 +1,4 @@
-import type { LocalPeer, LocalPeerStartOptions } from '@instar/local-network'
+import type { LocalPeer, LocalPeerStartOptions } from '@instar/cli/testing'
 
 /**
  * The options that start a peer with a fault, and a function that waits for the fault. Always wait: a test proves nothing if its fault

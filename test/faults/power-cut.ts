@@ -4,8 +4,8 @@
 
 import { join } from 'node:path'
 import { inspect } from 'node:util'
-import { unlessAborted } from '@instar/core'
-import type { LocalNetwork, LocalPeer } from '@instar/local-network'
+import { unlessAborted } from '@instar/formats'
+import type { LocalNetwork, LocalPeer } from '@instar/cli/testing'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { createSeededRandom, sampleCases, seed } from '../draw.js'
 import { needs } from '../fixtures/needs.js'

@@ -2,7 +2,7 @@
 
 import { readdir, rename } from 'node:fs/promises'
 import { join } from 'node:path'
-import { runInstar, type LocalPeer } from '@instar/local-network'
+import { runInstar, type LocalPeer } from '@instar/cli/testing'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { isServing, phaseOf } from './recover.js'
 import { createPeerFixture, setupLineCount } from './stage.js'

@@ -3,8 +3,8 @@
 
 import { cp, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { decodeJournal } from '@instar/core'
-import { runInstar } from '@instar/local-network'
+import { decodeJournal } from '@instar/formats'
+import { runInstar } from '@instar/cli/testing'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { sampleCases } from '../draw.js'
 import { needs } from '../fixtures/needs.js'

@@ -1,6 +1,6 @@
 // Shared set-up and helpers for the tests of faulty programs.
 
-import type { LocalPeer, LocalPeerStartOptions } from '@instar/local-network'
+import type { LocalPeer, LocalPeerStartOptions } from '@instar/cli/testing'
 import { afterAll, afterEach, beforeAll, expect } from 'vitest'
 import { NotesCallers } from './notes/callers.js'
 import { createNotesFixture } from './notes/stage.js'

@@ -1,6 +1,6 @@
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import { join } from 'node:path'
-import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { fixtureModule } from '../fixtures/modules.js'
 import { isServing } from './recover.js'
 import { serviceOf } from './services.js'

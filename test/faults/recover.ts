@@ -1,4 +1,4 @@
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import type { PeerStatus } from '@instar/node/control'
 
 /** A condition that a peer must fulfil after a fault has ended. */

@@ -1,10 +1,5 @@
-import type { Timing } from '@instar/core'
-import {
-  createLocalNetwork,
-  type LocalNetwork,
-  type LocalPeer,
-  type LocalPeerStartOptions
-} from '@instar/local-network'
+import type { Timing } from '@instar/formats'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer, type LocalPeerStartOptions } from '@instar/cli/testing'
 import type { PeerStatus } from '@instar/node/control'
 import type { LedgerCallers } from '../fixtures/ledger/callers.js'
 import { fixtureModule } from '../fixtures/modules.js'

@@ -5,7 +5,7 @@
 // - Every acknowledged call must have taken effect exactly once.
 
 import { join } from 'node:path'
-import { createLocalNetwork, type LocalNetwork } from '@instar/local-network'
+import { createLocalNetwork, type LocalNetwork } from '@instar/cli/testing'
 import { afterEach, describe, expect, it } from 'vitest'
 import { sampleCases } from '../draw.js'
 import { createClassLedgerCallers } from '../fixtures/ledger/callers.js'

@@ -2,7 +2,7 @@
 
 import { cp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterAll, afterEach, beforeAll, expect } from 'vitest'
 import { createClassLedgerCallers, type LedgerCallers } from '../fixtures/ledger/callers.js'
 import { fixtureModule } from '../fixtures/modules.js'

@@ -3,8 +3,8 @@
 
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { decodeJournal, omitUndefined } from '@instar/core'
-import type { LocalPeer } from '@instar/local-network'
+import { decodeJournal, omitUndefined } from '@instar/formats'
+import type { LocalPeer } from '@instar/cli/testing'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { createSeededRandom, isSampledRun, sampleEachKind, seed } from '../draw.js'
 import { needs } from '../fixtures/needs.js'

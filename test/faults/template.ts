@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import { rm } from 'node:fs/promises'
-import type { LocalPeer, LocalPeerStartOptions } from '@instar/local-network'
+import type { LocalPeer, LocalPeerStartOptions } from '@instar/cli/testing'
 import { killNow, listHostPids } from '../fixtures/processes.js'
 
 /**

@@ -4,8 +4,8 @@
 
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { decodeJournal } from '@instar/core'
-import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { decodeJournal } from '@instar/formats'
+import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { listKillsAt, sampleKills, victims } from './kills.js'

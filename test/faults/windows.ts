@@ -1,4 +1,4 @@
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import type { PeerStatus } from '@instar/node/control'
 import { hasUpgraded, isServing, phaseOf, recoverAsOperator, requiresRestart, type StatusCondition } from './recover.js'
 import { triggerRollback } from './services.js'

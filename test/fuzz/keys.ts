@@ -1,5 +1,5 @@
 import { createECDH, createHash, createPrivateKey } from 'node:crypto'
-import { importKeyPair, type KeyPair } from '@instar/signer'
+import { importKeyPair, type KeyPair } from '@instar/signer/internal'
 
 /** Returns 32 bytes that look random. The same word always gives the same bytes. */
 export function deriveBytes(word: string): Buffer {

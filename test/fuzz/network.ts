@@ -1,4 +1,4 @@
-import { computeBundleId, descriptorHash, sha256Hex, type BundleManifest, type Descriptor } from '@instar/core'
+import { computeBundleId, descriptorHash, sha256Hex, type BundleManifest, type Descriptor } from '@instar/formats'
 import {
   buildNextDescriptorHeader,
   buildPublishableDocuments,
@@ -18,7 +18,7 @@ import {
   signProposal,
   type TrustState,
   verifyTrustDocument
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import { signDocument } from '../../packages/signer/dist/authoring/document-bodies.js'
 import type { JsonObject } from '../../packages/signer/dist/metadata/canonical-json.js'
 import { deriveBytes, deriveKeyPair } from './keys.js'

@@ -1,4 +1,4 @@
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { expect, test } from 'vitest'
 import { needsLab, routerKinds } from '../fixtures/lab/lab.js'
 import { fixtureModule } from '../fixtures/modules.js'

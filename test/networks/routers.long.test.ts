@@ -1,4 +1,4 @@
-import { parseTicket } from '@instar/core'
+import { parseTicket } from '@instar/formats'
 import { expect, test } from 'vitest'
 import { createLab, needsLab, routerKinds } from '../fixtures/lab/lab.js'
 import { fixtureModule } from '../fixtures/modules.js'

@@ -2,7 +2,7 @@
 
 import { join } from 'node:path'
 import { runCliCaptured } from '@instar/cli'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { expect } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'

@@ -5,7 +5,7 @@ import { cp, mkdtemp, readFile, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { createCliProgram, runCliCaptured } from '@instar/cli'
-import { LocalNetwork } from '@instar/local-network'
+import { LocalNetwork } from '@instar/cli/testing'
 import { afterAll, expect, test } from 'vitest'
 import { exampleModule } from '../fixtures/modules.js'
 

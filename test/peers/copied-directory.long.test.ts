@@ -1,6 +1,6 @@
 import { cp } from 'node:fs/promises'
 import { join } from 'node:path'
-import { createLocalNetwork, LocalPeer, runInstar, type LocalNetwork } from '@instar/local-network'
+import { createLocalNetwork, LocalPeer, runInstar, type LocalNetwork } from '@instar/cli/testing'
 import type { PeerStatus } from '@instar/node/control'
 import { afterEach, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'

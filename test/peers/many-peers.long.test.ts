@@ -1,4 +1,4 @@
-import { createLocalNetwork, type LocalNetwork } from '@instar/local-network'
+import { createLocalNetwork, type LocalNetwork } from '@instar/cli/testing'
 import { afterEach, expect, test } from 'vitest'
 import { fixtureModule, intSetModule } from '../fixtures/modules.js'
 

@@ -1,7 +1,7 @@
 // When other peers are unreachable or delay an upgrade, `instar status` reports a problem and recommends a command. These tests check both
 // the problem and the command.
 import { intSet } from '@instar/examples'
-import { createLocalNetwork, LocalPeer, runInstar, type LocalNetwork } from '@instar/local-network'
+import { createLocalNetwork, LocalPeer, runInstar, type LocalNetwork } from '@instar/cli/testing'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { intSetModule, twinModule } from '../fixtures/modules.js'
 

@@ -1,6 +1,6 @@
 import { mkdir, readdir, readFile, watch } from 'node:fs/promises'
 import { join } from 'node:path'
-import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { counter } from '../fixtures/counter.js'
 import { fixtureModule } from '../fixtures/modules.js'

@@ -1,6 +1,6 @@
 import { readdir, readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterEach, expect, test } from 'vitest'
 import { mailerV2 } from '../fixtures/mailer-v2.js'
 import { mailer } from '../fixtures/mailer.js'

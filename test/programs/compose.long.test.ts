@@ -1,7 +1,7 @@
 // A stack from a compose file after kills, rollbacks and restores. Each of its two web servers runs the shell script in each request.
 
 import { readFileSync, writeFileSync } from 'node:fs'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
 import { checkProcessState, findDescendantPid } from '../fixtures/processes.js'

@@ -1,7 +1,7 @@
 import { cp, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { expect, onTestFinished, test } from 'vitest'
 import { exampleModule } from '../fixtures/modules.js'
 import { needs } from '../fixtures/needs.js'

@@ -18,7 +18,7 @@ import {
   iterateImageEntries,
   parseImageTree,
   type BundleManifest
-} from '@instar/core'
+} from '@instar/formats'
 import { BundleStore } from '@instar/network/store'
 import { describe, expect, it } from 'vitest'
 import { createTreeFolder, setTreeNode as putNode } from '../../packages/images/src/file-tree.js'

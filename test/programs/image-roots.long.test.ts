@@ -2,7 +2,7 @@
 
 import { mkdirSync, readFileSync, symlinkSync, readdirSync } from 'node:fs'
 import { listDescendantPids, readProc } from '@instar/sandbox'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
 import { asOrdinaryUser, giveToOrdinaryUser, startAsOrdinaryUser } from '../fixtures/ordinary-user.js'

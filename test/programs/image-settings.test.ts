@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs'
-import type { Program } from '@instar/core'
+import type { Program } from '@instar/formats'
 import { describe, expect, it } from 'vitest'
 import { writeImage } from '../fixtures/images.js'
 import { createImageBuildContext } from '../../packages/images/test/workplace.js'

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
-import { shortenPeerId } from '@instar/core'
-import { runInstar, type LocalPeer } from '@instar/local-network'
+import { shortenPeerId } from '@instar/formats'
+import { runInstar, type LocalPeer } from '@instar/cli/testing'
 import { expect, it } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork } from '../fixtures/network.js'

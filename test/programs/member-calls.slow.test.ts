@@ -2,7 +2,7 @@
 
 import { once } from 'node:events'
 import { connect } from 'node:net'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { expect, test } from 'vitest'
 import { AuthorWorkspace, fetchJson } from '../fixtures/releases.js'
 import { findMemberAddress, loadProgramMembers, memberServerSource } from './member-calls.js'

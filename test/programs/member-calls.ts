@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { ProgramMember } from '@instar/driver'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 
 export async function loadProgramMembers(peer: LocalPeer): Promise<ProgramMember[]> {
   return JSON.parse(await readFile(join(peer.dataDirectory, 'members/members.json'), 'utf8')) as ProgramMember[]

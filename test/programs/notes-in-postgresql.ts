@@ -3,7 +3,7 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { StateRehearsalSummary } from '@instar/core'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { startPostgresql } from '../fixtures/postgresql-server.js'
 import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
 

@@ -3,7 +3,7 @@ import { appendFileSync, chmodSync, globSync, readFileSync, rmSync, writeFileSyn
 import { connect as connectHttp2 } from 'node:http2'
 import { connect } from 'node:net'
 import { join } from 'node:path'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { expect, onTestFinished, test } from 'vitest'
 import { phaseOf } from '../faults/recover.js'
 import { reserveFreePort } from '../fixtures/free-port.js'

@@ -1,4 +1,4 @@
-import { runInstar } from '@instar/local-network'
+import { runInstar } from '@instar/cli/testing'
 import { expect, test } from 'vitest'
 import { exampleModule } from '../fixtures/modules.js'
 import { network } from '../fixtures/network.js'

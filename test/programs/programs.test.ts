@@ -1,6 +1,6 @@
 import { readdir } from 'node:fs/promises'
 import { notesApiV1, notesApiV2 } from '@instar/examples'
-import { runInstar } from '@instar/local-network'
+import { runInstar } from '@instar/cli/testing'
 import { expect, test } from 'vitest'
 import { exampleModule } from '../fixtures/modules.js'
 import { network } from '../fixtures/network.js'

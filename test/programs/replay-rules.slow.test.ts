@@ -1,6 +1,6 @@
 // Samples real requests, and replays them at two real servers. Only the time limits are shorter than in a peer.
 
-import { isBlockingFinding } from '@instar/core'
+import { isBlockingFinding } from '@instar/formats'
 import { once } from 'node:events'
 import { createServer, type IncomingHttpHeaders } from 'node:http'
 import { connect, type AddressInfo } from 'node:net'

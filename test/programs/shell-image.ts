@@ -1,6 +1,6 @@
 // A container image whose web server runs the body of each request as a shell script.
 
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { createBusyboxLayer, writeImage, type Layer } from '../fixtures/images.js'
 import { needs } from '../fixtures/needs.js'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'

@@ -5,7 +5,7 @@ import { existsSync } from 'node:fs'
 import { cp, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { instarExecutablePath, runInstar, type LocalPeer } from '@instar/local-network'
+import { instarExecutablePath, runInstar, type LocalPeer } from '@instar/cli/testing'
 import { expect, onTestFinished, test } from 'vitest'
 import { createNetwork, network } from '../fixtures/network.js'
 

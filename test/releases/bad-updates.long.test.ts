@@ -1,4 +1,4 @@
-import { instarVersion } from '@instar/core'
+import { instarVersion } from '@instar/formats'
 import { expect, test } from 'vitest'
 import {
   fetchStatusByCli,

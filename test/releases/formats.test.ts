@@ -9,13 +9,13 @@ import {
   isLaterRelease,
   withMinimumInstarVersion,
   type Descriptor
-} from '@instar/core'
+} from '@instar/formats'
 import { expect, test } from 'vitest'
 import * as z from 'zod'
-import { bundleManifestSchema } from '../../packages/core/src/bundle/manifest.js'
-import { descriptorSchema } from '../../packages/core/src/descriptor/descriptor.js'
-import { descriptorFeatures, type FormatFeature } from '../../packages/core/src/descriptor/features.js'
-import { classUpgrade, descriptor } from '../../packages/core/test/descriptors.js'
+import { bundleManifestSchema } from '../../packages/formats/src/bundle/manifest.js'
+import { descriptorSchema } from '../../packages/formats/src/descriptor/descriptor.js'
+import { descriptorFeatures, type FormatFeature } from '../../packages/formats/src/descriptor/features.js'
+import { classUpgrade, descriptor } from '../../packages/formats/test/descriptors.js'
 import { addedSettings, storedConfigSchema } from '../../packages/node/src/operator/settings/stored-config.js'
 import { certificateSchema, witnessConfirmationSchema } from '../../packages/signer/src/admission/certificate.js'
 import { invitationSchema } from '../../packages/signer/src/admission/invitation.js'

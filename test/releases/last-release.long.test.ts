@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { instarVersion, isLaterRelease } from '@instar/core'
+import { instarVersion, isLaterRelease } from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import { describe, expect, test } from 'vitest'
 import { reserveFreePort } from '../fixtures/free-port.js'

@@ -3,7 +3,7 @@
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { firstReleaseOfMinorVersion, instarVersion, isLaterRelease, messageOf } from '@instar/core'
+import { firstReleaseOfMinorVersion, instarVersion, isLaterRelease, messageOf } from '@instar/formats'
 import { afterFile } from '../after-file.js'
 import { createHome, releases, run, vectors } from './home.js'
 import { clone, Installation } from './installation.js'

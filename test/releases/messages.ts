@@ -1,8 +1,8 @@
 // Reads the wire messages of the test vectors. `scripts/write-vectors.mjs` stores the results, and later builds must get the same ones.
 
-import { invariant, parseDescriptor, parseTicket, type Verdict } from '@instar/core'
+import { invariant, parseDescriptor, parseTicket, type Verdict } from '@instar/formats'
 import { openAnnouncement } from '@instar/network'
-import { effectiveAdmissionRules, isPrivateNetwork, restoreTrustState } from '@instar/signer'
+import { effectiveAdmissionRules, isPrivateNetwork, restoreTrustState } from '@instar/signer/internal'
 import { decodeValue } from '@instar/simulator-runtime/codec'
 import { claimedSignerOf } from '../../packages/network/dist/overlay/announcement-envelope.js'
 import { decompress } from '../../packages/network/dist/overlay/compression.js'

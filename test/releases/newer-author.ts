@@ -1,9 +1,9 @@
 // Simulates an author who uses a later release of Instar, and whose documents have fields that this build does not know.
 
 import { join } from 'node:path'
-import { type Descriptor, type Json, sha256Hex, toCanonicalJson } from '@instar/core'
+import { type Descriptor, type Json, sha256Hex, toCanonicalJson } from '@instar/formats'
 import { readControlApiAccess } from '@instar/node/control'
-import { buildNextDescriptorHeader, loadKeystore, type TrustState } from '@instar/signer'
+import { buildNextDescriptorHeader, loadKeystore, type TrustState } from '@instar/signer/internal'
 import { createControlClient } from '../../packages/cli/src/control/control-client.js'
 import { fetchVerifiedTrust } from '../../packages/cli/src/trust/fetch-trust.js'
 

@@ -1,4 +1,4 @@
-import { instarVersion } from '@instar/core'
+import { instarVersion } from '@instar/formats'
 import { expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork } from '../fixtures/network.js'

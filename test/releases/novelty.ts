@@ -4,7 +4,7 @@
 
 import { glob, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { instarVersion } from '@instar/core'
+import { instarVersion } from '@instar/formats'
 
 /** The command-line options that use the added descriptor field and the added setting. */
 export const unknownFieldOptions = { version: ['--notes', 'novelty'], setting: ['--set', 'novelty=true'] }

@@ -3,7 +3,7 @@
 
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { instarVersion } from '@instar/core'
+import { instarVersion } from '@instar/formats'
 import { describe, expect, test } from 'vitest'
 import { reserveFreePort } from '../fixtures/free-port.js'
 import { needs } from '../fixtures/needs.js'

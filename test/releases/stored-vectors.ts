@@ -2,7 +2,7 @@
 
 import { readFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
-import { encodeTicket, parseTicket } from '@instar/core'
+import { encodeTicket, parseTicket } from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import { expect, test } from 'vitest'
 import { createFakedClock } from '../faults/faked-clock.js'

@@ -2,7 +2,7 @@
 
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { instarVersion } from '@instar/core'
+import { instarVersion } from '@instar/formats'
 import { expect, test } from 'vitest'
 import { reserveFreePort } from '../fixtures/free-port.js'
 import { createHome } from './home.js'

@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { createServer } from 'node:net'
-import { instarVersion } from '@instar/core'
+import { instarVersion } from '@instar/formats'
 import { expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'

@@ -1,7 +1,7 @@
 import { globSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { instarVersion } from '@instar/core'
+import { instarVersion } from '@instar/formats'
 import { describe, expect, test } from 'vitest'
 import { refusedReleases, releases, run, vectors } from './home.js'
 import { clone, Installation } from './installation.js'

@@ -1,19 +1,17 @@
 // These tests run the real core and the default schedule on ten peers, in simulated time. They check the rules of docs/concepts/health.md.
 // `bad-releases.ts` repeats the most important cases with real peers.
-import {
-  type ClassUpgrade,
-  createFailureReason,
-  findMonitoredVersion,
-  type PeerState,
-  type Phase,
-  reportsFailure,
-  toLocalTime
-} from '@instar/core'
+import { findMonitoredVersion, type PeerState } from '@instar/core'
+import { type ClassUpgrade, createFailureReason, type Phase, reportsFailure, toLocalTime } from '@instar/formats'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
-import { computeRollOutPosition } from '../../packages/core/src/roster/roll-out-position.js'
+import { computeRollOutPosition } from '../../packages/formats/src/schedule/roll-out-position.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from '../../packages/core/test/claims.js'
-import { classUpgrade, createVersionLog, descriptor, repairDescriptor } from '../../packages/core/test/descriptors.js'
+import {
+  classUpgrade,
+  createVersionLog,
+  descriptor,
+  repairDescriptor
+} from '../../packages/formats/test/descriptors.js'
 import { phaseOf } from '../../packages/core/test/one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from '../../packages/core/test/simulation.js'
 import { listRollOutProblems } from '../../packages/node/src/operator/status/roll-out-problems.js'

@@ -1,6 +1,6 @@
 // These tests check how a peer judges a new version's health during its trial. See also bad-releases.ts.
 
-import { runInstar, type LocalPeer } from '@instar/local-network'
+import { runInstar, type LocalPeer } from '@instar/cli/testing'
 import { describe, expect, it } from 'vitest'
 import { branch } from '../fixtures/branch.js'
 import { fixtureModule } from '../fixtures/modules.js'

@@ -1,7 +1,7 @@
 // The set-up and the steps that the tests of health policies share.
 
 import { colorSet, intSet } from '@instar/examples'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { fixtureModule, intSetModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
 

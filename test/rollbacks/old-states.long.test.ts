@@ -3,7 +3,7 @@
 
 import { readFile, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterEach, describe, expect, test } from 'vitest'
 import { namedCounter } from '../fixtures/counter-by-name.js'
 import { counter } from '../fixtures/counter.js'

@@ -2,7 +2,7 @@
 
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { runInstar, type LocalPeer } from '@instar/local-network'
+import { runInstar, type LocalPeer } from '@instar/cli/testing'
 import { describe, expect, test } from 'vitest'
 import { namedCounter } from '../fixtures/counter-by-name.js'
 import { counter } from '../fixtures/counter.js'

@@ -1,7 +1,7 @@
 // For a program, the peer tests whether a lossless rollback (`back: exact`) works. It runs the old version, the new
 // version and the old version again on a copy of the files. If that test fails, a rollback restores a copy of the old state instead.
 
-import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterEach, describe, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { shelfApi } from '../fixtures/shelf/program.js'

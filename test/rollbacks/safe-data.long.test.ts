@@ -3,7 +3,7 @@ import { readdir, readFile } from 'node:fs/promises'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
-import { runInstar } from '@instar/local-network'
+import { runInstar } from '@instar/cli/testing'
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
 import { needs } from '../fixtures/needs.js'
 import {

@@ -1,6 +1,6 @@
 import { buildRoutingTable } from '../../packages/core/src/index.js'
 import { expect, it } from 'vitest'
-import { repairDescriptor } from '../../packages/core/test/descriptors.js'
+import { repairDescriptor } from '../../packages/formats/test/descriptors.js'
 import { phaseOf, simulateOnePeer } from '../../packages/core/test/one-peer.js'
 import { findTimerRoute } from '../../packages/gateway/src/timer-runner.js'
 

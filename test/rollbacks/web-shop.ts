@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { onTestFinished } from 'vitest'
 import { AuthorWorkspace } from '../fixtures/releases.js'
 

@@ -1,11 +1,11 @@
 // These tests run the real core and the real scheduler in simulated time. They check that peers introduce a version and upgrade to it in
 // the same order.
-import { type ClassUpgrade, createFailureReason, type Phase, type Strategy, toLocalTime } from '@instar/core'
+import { type ClassUpgrade, createFailureReason, type Phase, type Strategy, toLocalTime } from '@instar/formats'
 import { evaluate } from '@instar/scheduler'
 import { expect, it } from 'vitest'
-import { computeRollOutPosition } from '../../packages/core/src/roster/roll-out-position.js'
+import { computeRollOutPosition } from '../../packages/formats/src/schedule/roll-out-position.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from '../../packages/core/test/claims.js'
-import { asPatch, classUpgrade, createVersionLog, twinUpgrade } from '../../packages/core/test/descriptors.js'
+import { asPatch, classUpgrade, createVersionLog, twinUpgrade } from '../../packages/formats/test/descriptors.js'
 import { phaseOf } from '../../packages/core/test/one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from '../../packages/core/test/simulation.js'
 

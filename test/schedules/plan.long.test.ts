@@ -1,7 +1,7 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { createLocalNetwork, runInstar } from '@instar/local-network'
+import { createLocalNetwork, runInstar } from '@instar/cli/testing'
 import { expect, onTestFinished, test } from 'vitest'
 import { intSetModule, twinModule } from '../fixtures/modules.js'
 

@@ -1,16 +1,22 @@
 // These tests run the real core and the real scheduler in simulated time. They check that delays, deadlines and strangers never make
 // a peer upgrade earlier than its schedule allows (docs/internals/protocol/claims.md).
-import { type ClassUpgrade, omitUndefined, type PeerState, type Strategy, toLocalTime } from '@instar/core'
+import type { PeerState } from '@instar/core'
+import { type ClassUpgrade, omitUndefined, type Strategy, toLocalTime } from '@instar/formats'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
-import { computeRollOutPosition } from '../../packages/core/src/roster/roll-out-position.js'
+import { computeRollOutPosition } from '../../packages/formats/src/schedule/roll-out-position.js'
 import {
   certifiedAdmission,
   createAnnouncement,
   receiveAnnouncement,
   strangerAdmission
 } from '../../packages/core/test/claims.js'
-import { classUpgrade, createVersionLog, descriptor, repairDescriptor } from '../../packages/core/test/descriptors.js'
+import {
+  classUpgrade,
+  createVersionLog,
+  descriptor,
+  repairDescriptor
+} from '../../packages/formats/test/descriptors.js'
 import { phaseOf } from '../../packages/core/test/one-peer.js'
 import { Simulation, type SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { listRollOutProblems } from '../../packages/node/src/operator/status/roll-out-problems.js'

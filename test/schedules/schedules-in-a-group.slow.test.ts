@@ -1,9 +1,9 @@
 // These tests run the real core and the real scheduler in simulated time. A schedule and a limit must not wait for each other.
-import { toLocalTime, type Strategy } from '@instar/core'
+import { toLocalTime, type Strategy } from '@instar/formats'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
 import { Cluster, replicatedProgramFields } from '../../packages/core/test/cluster.js'
-import { classUpgrade, repairDescriptor } from '../../packages/core/test/descriptors.js'
+import { classUpgrade, repairDescriptor } from '../../packages/formats/test/descriptors.js'
 import type { SimulationOptions } from '../../packages/core/test/simulation.js'
 
 const real: Partial<SimulationOptions> = {

@@ -1,4 +1,4 @@
-import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterEach, expect, test } from 'vitest'
 import { intSetModule, twinModule } from '../fixtures/modules.js'
 

@@ -12,7 +12,7 @@ import {
   type ClassUpgrade,
   type Descriptor,
   type Strategy
-} from '@instar/core'
+} from '@instar/formats'
 import {
   chooseReleaseAncestry,
   describeVersionHalt,
@@ -35,7 +35,7 @@ import {
   type SourceVersionOptions,
   listProgramSettingChanges
 } from '@instar/planner'
-import { classUpgrade, descriptor } from '../../packages/core/test/descriptors.js'
+import { classUpgrade, descriptor } from '../../packages/formats/test/descriptors.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { PromiseBreach } from './promises.js'
 import {

@@ -1,12 +1,6 @@
 // Cases of channels that the storm's search does not judge. They run its simulated peers and the real drafting of the commands.
-import {
-  buildRoutingTable,
-  encodeDescriptor,
-  listVersionBundles,
-  parseDescriptor,
-  previewCleanUp,
-  type Descriptor
-} from '@instar/core'
+import { buildRoutingTable, previewCleanUp } from '@instar/core'
+import { encodeDescriptor, listVersionBundles, parseDescriptor, type Descriptor } from '@instar/formats'
 import {
   draftPromotion,
   findRollOutBlocker,

@@ -1,5 +1,5 @@
 // Tracks which steps and transforms have really run on one peer's data. It never reads Instar's own record, so it is an independent check.
-import type { HostPlan, UpgradeStep } from '@instar/core'
+import type { HostPlan, UpgradeStep } from '@instar/formats'
 import type { DataHistory, World } from './world.js'
 
 /** Returns the data after the peer has restored the old state of a version. */

@@ -1,14 +1,14 @@
 // Stories of steps and transforms. The storm's checker watches each of them, so no step runs twice, is skipped, or meets the wrong code.
+import { previewCleanUp } from '@instar/core'
 import {
   formatShortPeerIds,
-  previewCleanUp,
   satisfiesInstarRequirement,
   sha256Hex,
   withMinimumInstarVersion,
   type ClassUpgrade,
   type Descriptor,
   type Program
-} from '@instar/core'
+} from '@instar/formats'
 import { predictMigrationStepsPerMember, type ReleaseSource, type SourceVersionOptions } from '@instar/planner'
 import { describe, expect, it } from 'vitest'
 import { listMigrationCommands } from '../../packages/program/src/processes/migrations.js'

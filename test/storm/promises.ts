@@ -1,22 +1,18 @@
 // Checks the seven promises (A to G) of docs/internals/rules.md. The checks use the simulation's own record of events, and not the code
 // that they test.
+import { type CoreEvent, type Effect, findOperatorCommandBlocker, hasService, type Wait } from '@instar/core'
 import {
   channelOf,
   channelsOf,
-  type CoreEvent,
   type Descriptor,
-  type Effect,
   findClassUpgrade,
   findInstarUpdate,
-  findOperatorCommandBlocker,
   findSupersedingVersion,
-  hasService,
   type HostPlan,
   listChannelUpgradePath,
   reportsFailure,
-  satisfiesInstarRequirement,
-  type Wait
-} from '@instar/core'
+  satisfiesInstarRequirement
+} from '@instar/formats'
 import type { PeerStatus, RollOut } from '@instar/node/control'
 import { tallyServiceRollOut } from '../../packages/cli/src/trust/follow-roll-out.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'

@@ -1,5 +1,6 @@
 // Each story compares what `instar release` reports, in its plan and at its end, with what the peers really do.
-import { shortenPeerId, type AvailabilityGroup, type Descriptor } from '@instar/core'
+import type { AvailabilityGroup } from '@instar/core'
+import { shortenPeerId, type Descriptor } from '@instar/formats'
 import { findRollOutBlocker, predictUpgrade } from '@instar/planner'
 import { describe, expect, it } from 'vitest'
 import { tallyServiceRollOut } from '../../packages/cli/src/trust/follow-roll-out.js'

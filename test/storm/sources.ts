@@ -1,5 +1,5 @@
 // The source code of the storm's simulated author, and the results of building it. Each step or transform has the id of the release that added it.
-import { sha256Hex, type Program } from '@instar/core'
+import { sha256Hex, type Program } from '@instar/formats'
 import type { BuiltClass, BuiltProgram } from '@instar/planner'
 import { defineContract, query } from '@instar/simulator-runtime'
 import { serialiseContractTypes } from '@instar/simulator-runtime/derive'

@@ -1,5 +1,6 @@
 // Searches for breaches of the promises in docs/internals/rules.md. A failure shrinks to a short transcript, and prints its seed.
-import { createFailureReason, type UpgradeStep, type Wait } from '@instar/core'
+import type { Wait } from '@instar/core'
+import { createFailureReason, type UpgradeStep } from '@instar/formats'
 import { findRollOutBlocker } from '@instar/planner'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'

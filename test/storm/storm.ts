@@ -1,18 +1,15 @@
 // The storm is a simulation that runs releases, commands and faults in random order. Afterwards the faults end, and the author and the
 // operators do only what Instar advises.
+import { findOperatorCommandBlocker, isOffUpgradePath, type OperatorCommandKind, type Remedy } from '@instar/core'
 import {
   describePhase,
   findInstarUpdate,
-  findOperatorCommandBlocker,
   findSupersedingVersion,
-  isOffUpgradePath,
   lacksUpgradePathInChannel,
   newestVersionInChannel,
-  type OperatorCommandKind,
-  type Remedy,
   satisfiesInstarRequirement,
   takesPartInRollOut
-} from '@instar/core'
+} from '@instar/formats'
 import {
   findRollOutBlocker,
   isAwaitingOperatorApproval,

@@ -1,15 +1,13 @@
 // Checks that each wait that a peer reports is the one that blocks the version (R18). The core only names the wait. The simulation's own
 // records decide whether its cause exists: the machine's faults, the operator's choices, the signed documents and the running effects.
+import type { CoreEvent, Effect, Wait } from '@instar/core'
 import {
   type AnnouncementContent,
-  type CoreEvent,
-  type Effect,
   findInstarUpdate,
   isFailedOrInconclusive,
   satisfiesInstarRequirement,
-  toVersionState,
-  type Wait
-} from '@instar/core'
+  toVersionState
+} from '@instar/formats'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { type machineFaults, minuteMs, type OperatorChoices, type World } from './world.js'
 

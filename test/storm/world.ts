@@ -1,20 +1,17 @@
 // The simulated environment of the storm: machines, a network that can be partitioned, and releases with configurable defects. The peers
 // run the real core and the real scheduler, and report the real status.
+import { findMonitoredVersion, type CoreEvent, type Effect, type PeerState } from '@instar/core'
 import {
   appendVersion,
   createFailureReason,
   findInstarUpdate,
-  findMonitoredVersion,
   previousVersionOnUpgradePath,
   toLocalTime,
-  type CoreEvent,
   type Descriptor,
-  type Effect,
   type HostPlan,
   type ObjectPlan,
-  type PeerState,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import { evaluate } from '@instar/scheduler'
 import { listPlanBundles } from '../../packages/core/src/hosting/goal.js'

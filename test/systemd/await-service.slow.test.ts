@@ -1,4 +1,4 @@
-import { createLocalNetwork } from '@instar/local-network'
+import { createLocalNetwork } from '@instar/cli/testing'
 import { expect, onTestFinished, test } from 'vitest'
 import { waitForInstalledService } from '../../packages/cli/src/install/await-service.js'
 import type { ProcessIo } from '../../packages/cli/src/io.js'

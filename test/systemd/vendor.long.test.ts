@@ -2,7 +2,7 @@
 
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { instarVersion } from '@instar/core'
+import { instarVersion } from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import { expect, test } from 'vitest'
 import { createBusyboxLayer, createNodeLayer, writeImage } from '../fixtures/images.js'

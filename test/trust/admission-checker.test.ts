@@ -9,7 +9,7 @@ import {
   parseCertificate,
   verifyCertificate,
   type TrustState
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import fc from 'fast-check'

@@ -1,6 +1,6 @@
 import { cp, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import type { PeerStatus } from '@instar/node/control'
 import { expect, test } from 'vitest'
 import { intSetModule } from '../fixtures/modules.js'

@@ -1,7 +1,7 @@
 // Tests of admission with real peers. Only admitted peers can delay upgrades or influence other decisions (R21).
 import { join } from 'node:path'
 import { intSet } from '@instar/examples'
-import { runInstar, type LocalPeer } from '@instar/local-network'
+import { runInstar, type LocalPeer } from '@instar/cli/testing'
 import { expect, test } from 'vitest'
 import { createPeerIds } from '../../packages/signer/test/network-kit.js'
 import { network } from '../fixtures/network.js'

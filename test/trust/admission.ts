@@ -1,7 +1,7 @@
 // The set-up and the steps that the tests of admission share.
 
 import { join } from 'node:path'
-import { LocalPeer, runInstar, type LocalNetworkInit } from '@instar/local-network'
+import { LocalPeer, runInstar, type LocalNetworkInit } from '@instar/cli/testing'
 import { expect, onTestFinished } from 'vitest'
 import { intSetModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'

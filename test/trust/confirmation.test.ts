@@ -9,7 +9,7 @@ import {
   createEmptyTrustState,
   createInvitation,
   verifyCurrentCertificate
-} from '../../packages/signer/src/index.js'
+} from '../../packages/signer/src/internal.js'
 import { excludedPeersTargetPath, revokedSerialsTargetPath } from '../../packages/signer/src/metadata/admission.js'
 import {
   applyDocuments,

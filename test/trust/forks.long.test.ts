@@ -3,7 +3,7 @@
 
 import { readdir } from 'node:fs/promises'
 import { colorSet, intSet } from '@instar/examples'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import type { PeerStatus } from '@instar/node/control'
 import { afterEach, describe, expect, test } from 'vitest'
 import { branch } from '../fixtures/branch.js'

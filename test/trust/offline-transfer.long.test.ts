@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { createLocalNetwork, runInstar, type LocalNetwork } from '@instar/local-network'
+import { createLocalNetwork, runInstar, type LocalNetwork } from '@instar/cli/testing'
 import { afterEach, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 

@@ -1,6 +1,6 @@
 import { writeFile } from 'node:fs/promises'
-import { LocalPeer } from '@instar/local-network'
-import { authorizedKeyIds, restoreTrustState } from '@instar/signer'
+import { LocalPeer } from '@instar/cli/testing'
+import { authorizedKeyIds, restoreTrustState } from '@instar/signer/internal'
 import { expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'

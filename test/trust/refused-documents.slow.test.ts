@@ -1,5 +1,4 @@
-import type { LocalNetwork, LocalPeer } from '@instar/local-network'
-import { createLocalNetwork } from '@instar/local-network'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { startAttacker } from '../fixtures/attacker.js'
 import { createForgeries, loadTrustState, type Forgeries, type Forgery } from '../fixtures/forgeries.js'

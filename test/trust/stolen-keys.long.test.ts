@@ -1,6 +1,6 @@
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { effectiveHaltOrders, loadKeystore } from '@instar/signer'
+import { effectiveHaltOrders, loadKeystore } from '@instar/signer/internal'
 import { describe, expect, it } from 'vitest'
 import { network } from '../fixtures/network.js'
 import { runStep } from '../fixtures/runbook.js'

@@ -2,8 +2,8 @@
 
 import { cp, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { LocalPeer } from '@instar/local-network'
-import { authorizedKeyIds, loadKeystore, type MetadataRole, type TrustState } from '@instar/signer'
+import type { LocalPeer } from '@instar/cli/testing'
+import { authorizedKeyIds, loadKeystore, type MetadataRole, type TrustState } from '@instar/signer/internal'
 import { expect } from 'vitest'
 import { signDocument } from '../../packages/signer/src/authoring/document-bodies.js'
 import { documentNumberLimit } from '../../packages/signer/src/metadata/document-numbers.js'

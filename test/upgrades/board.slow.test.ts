@@ -1,6 +1,6 @@
 import { dirname } from 'node:path'
 import { runCliCaptured } from '@instar/cli'
-import { DevProcess } from '@instar/local-network'
+import { DevProcess } from '@instar/cli/testing'
 import type { BrowserContext, Page } from 'playwright-core'
 import { expect, onTestFinished, test } from 'vitest'
 import { expectAccessible, launchChromium } from '../dashboard/browser.js'

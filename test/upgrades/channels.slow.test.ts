@@ -1,6 +1,6 @@
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { LocalPeer } from '@instar/local-network'
+import { LocalPeer } from '@instar/cli/testing'
 import { expect, onTestFinished, test } from 'vitest'
 import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
 import { files } from './release.js'

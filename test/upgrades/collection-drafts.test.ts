@@ -1,6 +1,6 @@
 // The planner with the types of real collections.
 import { summarizeCollections } from '@instar/bundler/collections'
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import { draftPromotion, draftRelease, draftRevert, findRevertTarget, type BuiltClass } from '@instar/planner'
 import { collection } from '@instar/simulator-runtime'
 import { describe, expect, it } from 'vitest'

@@ -5,7 +5,7 @@ import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { runCliCaptured } from '@instar/cli'
-import { createLocalNetwork } from '@instar/local-network'
+import { createLocalNetwork } from '@instar/cli/testing'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 

@@ -1,4 +1,4 @@
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { expect, test } from 'vitest'
 import { contract as firstContract } from '../../packages/examples/src/tracker/v1.js'
 import { contract as lastContract } from '../../packages/examples/src/tracker/v4.js'

@@ -5,7 +5,7 @@ import { cp, mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'no
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { runCliCaptured } from '@instar/cli'
-import { DevProcess } from '@instar/local-network'
+import { DevProcess } from '@instar/cli/testing'
 import { afterAll, describe, expect, test } from 'vitest'
 
 const folder = await mkdtemp(join(tmpdir(), 'instar-'))

@@ -6,7 +6,7 @@ import { appendFile, cp, mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFi
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { runCliCaptured } from '@instar/cli'
-import { LocalNetwork } from '@instar/local-network'
+import { LocalNetwork } from '@instar/cli/testing'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 
 const clone = join(import.meta.dirname, '../..')

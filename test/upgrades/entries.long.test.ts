@@ -1,6 +1,6 @@
 import { fileURLToPath } from 'node:url'
 import { fileAccess, filePermissions } from '@instar/examples'
-import { createLocalNetwork, type LocalNetwork } from '@instar/local-network'
+import { createLocalNetwork, type LocalNetwork } from '@instar/cli/testing'
 import { afterEach, expect, test } from 'vitest'
 
 let network: LocalNetwork

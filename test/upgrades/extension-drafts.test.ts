@@ -1,6 +1,6 @@
 // The planner with the types of real contracts.
 import { summarizeContract } from '@instar/bundler/contracts'
-import { extensionDescriptionLengthMax } from '@instar/core'
+import { extensionDescriptionLengthMax } from '@instar/formats'
 import { computeReleaseAncestry, draftUpgrade, hashContract, type BuiltClass } from '@instar/planner'
 import { command, defineContract } from '@instar/simulator-runtime'
 import { describe, expect, it } from 'vitest'

@@ -1,7 +1,7 @@
 import { cp, mkdir, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { colorSet, intSet } from '@instar/examples'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { describe, expect, test } from 'vitest'
 import { expireTrust } from '../fixtures/expired-trust.js'
 import { modules } from '../fixtures/faulty/modules.js'

@@ -2,7 +2,7 @@
 // (§4).
 
 import { intSet } from '@instar/examples'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { describe, expect, test } from 'vitest'
 import { intSetModule, twinModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'

@@ -1,7 +1,7 @@
 // The set-up and the steps that the tests of halts share.
 
 import { join } from 'node:path'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import type { PeerStatus } from '@instar/node/control'
 import { network } from '../fixtures/network.js'
 import { runInstarOrThrow } from '../fixtures/two-futures.js'

@@ -2,7 +2,7 @@
 
 import { fileURLToPath } from 'node:url'
 import { causalKeyValue, keyValue, reviewedKeyValue, typedKeyValue } from '@instar/examples'
-import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterEach, describe, expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 

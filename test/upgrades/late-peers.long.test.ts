@@ -1,5 +1,5 @@
 import { colorSet, countingColorSet, intSet } from '@instar/examples'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { describe, expect, test } from 'vitest'
 import { intSetModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'

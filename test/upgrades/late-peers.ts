@@ -2,8 +2,8 @@
 
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { decodeJournal } from '@instar/core'
-import type { LocalPeer } from '@instar/local-network'
+import { decodeJournal } from '@instar/formats'
+import type { LocalPeer } from '@instar/cli/testing'
 
 /** Timing settings that shorten how long the other peers wait for a peer that is down (§1). The default wait is ten minutes. */
 export const timing = { introduceGraceMs: 1_000, lostAfterMs: 1500, lookEveryMs: 500 }

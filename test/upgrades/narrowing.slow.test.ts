@@ -4,7 +4,7 @@ import { mkdir, mkdtemp, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { runCliCaptured } from '@instar/cli'
-import { LocalNetwork } from '@instar/local-network'
+import { LocalNetwork } from '@instar/cli/testing'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 
 const home = await mkdtemp(join(tmpdir(), 'instar-narrowing-'))

@@ -1,4 +1,4 @@
-import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterEach, expect, test } from 'vitest'
 import { counter } from '../fixtures/counter.js'
 import { fixtureModule } from '../fixtures/modules.js'

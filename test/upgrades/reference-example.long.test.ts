@@ -1,6 +1,6 @@
-import type { CallError } from '@instar/core'
+import type { CallError } from '@instar/formats'
 import { colorSet, intSet } from '@instar/examples'
-import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterEach, describe, expect, test } from 'vitest'
 import { intSetModule } from '../fixtures/modules.js'
 

@@ -1,4 +1,4 @@
-import { runInstar, type LocalPeer } from '@instar/local-network'
+import { runInstar, type LocalPeer } from '@instar/cli/testing'
 import { describe, expect, it } from 'vitest'
 import { modules } from '../fixtures/faulty/modules.js'
 import { checkProcessState, listHostPids } from '../fixtures/processes.js'

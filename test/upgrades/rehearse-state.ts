@@ -2,7 +2,7 @@
 
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { modules } from '../fixtures/faulty/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
 

@@ -1,4 +1,4 @@
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { expect } from 'vitest'
 import { AuthorWorkspace, fetchJson } from '../fixtures/releases.js'
 

@@ -3,8 +3,8 @@
 
 import { join } from 'node:path'
 import { runCliCaptured } from '@instar/cli'
-import { shortenPeerId } from '@instar/core'
-import { createLocalNetwork, type LocalPeer } from '@instar/local-network'
+import { shortenPeerId } from '@instar/formats'
+import { createLocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
 import { releaseBadPatch, startAndFillStores, upgradeStores } from '../../packages/examples/src/demo/scenario.js'
 import { storeClassPaths, storeModulePath, StoreNetwork } from '../../packages/examples/src/demo/store-network.js'

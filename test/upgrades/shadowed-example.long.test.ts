@@ -1,6 +1,6 @@
 import { fileURLToPath } from 'node:url'
 import { colorSet, intSet } from '@instar/examples'
-import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { afterEach, describe, expect, test } from 'vitest'
 import { fixtureModule, intSetModule } from '../fixtures/modules.js'
 import { pauseBetweenCalls } from '../fixtures/pace.js'

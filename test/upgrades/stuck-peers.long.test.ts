@@ -3,7 +3,7 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { runCliCaptured } from '@instar/cli'
-import { runInstar, type LocalPeer } from '@instar/local-network'
+import { runInstar, type LocalPeer } from '@instar/cli/testing'
 import { expect, test } from 'vitest'
 import { counter } from '../fixtures/counter.js'
 import { fixtureModule } from '../fixtures/modules.js'

@@ -2,7 +2,7 @@
 
 import { fileURLToPath } from 'node:url'
 import { colorSet, intSet } from '@instar/examples'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { expect } from 'vitest'
 import { fixtureModule, intSetModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'

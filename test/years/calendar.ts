@@ -1,6 +1,6 @@
 import { readFile, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { LocalPeer, runInstar, type LocalNetwork } from '@instar/local-network'
+import { LocalPeer, runInstar, type LocalNetwork } from '@instar/cli/testing'
 import { expect } from 'vitest'
 import { createFakedClock, type FakedClock } from '../faults/faked-clock.js'
 import { fixtureModule } from '../fixtures/modules.js'

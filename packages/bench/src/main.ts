@@ -1,4 +1,4 @@
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import { formatBenchHelp, parseBenchCommandLine, UsageError, type BenchCommandLine } from './command-line.js'
 import type { BenchmarkMeasurement } from './measurement/measurement.js'
 import { formatMeasurementAsJson } from './output/json-lines.js'

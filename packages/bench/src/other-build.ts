@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import type * as localNetwork from '@instar/local-network'
+import type * as localNetwork from '@instar/cli/testing'
 import {
   type BaselineComparisonInput,
   type BenchmarkMeasurement,

@@ -3,7 +3,7 @@ import { realpath, rm, stat, writeFile } from 'node:fs/promises'
 import { dirname, isAbsolute, join, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip } from 'node:zlib'
-import { bundleBytesMax, bundleFilesMax, errorCodeOf } from '@instar/core'
+import { bundleBytesMax, bundleFilesMax, errorCodeOf } from '@instar/formats'
 import { createTemporaryFolder, isInsideFolder } from '@instar/disk'
 import { extract, type Header } from 'tar-stream'
 

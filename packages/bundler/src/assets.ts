@@ -15,7 +15,7 @@ import {
   messageOf,
   pinnedAssetUrlPrefix,
   type AssetIndex
-} from '@instar/core'
+} from '@instar/formats'
 import { isInsideFolder } from '@instar/disk'
 import { createModuleBundle, type BuildBundleInit, type BuiltBundle } from './build-bundle.js'
 import { HtmlPage } from './html-page.js'

@@ -1,4 +1,4 @@
-import { bundleChunkBytes } from '@instar/core'
+import { bundleChunkBytes } from '@instar/formats'
 
 /** The overlap between two chunks of a file. A path that spans both chunks is found if it is no longer than this. */
 const overlapBytes = 1024

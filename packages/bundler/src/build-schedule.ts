@@ -1,5 +1,5 @@
 import { basename, extname, resolve } from 'node:path'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import { transform } from 'esbuild'
 import { createModuleBundle, listOutputImports, runEsbuild, type BuiltBundle } from './build-bundle.js'
 

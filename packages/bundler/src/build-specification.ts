@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { build, type BuildFailure, type Plugin } from 'esbuild'
-import { InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf } from '@instar/formats'
 import { createBaseCompilerOptions, requireBanner } from './build-bundle.js'
 import { createImportRestrictionPlugin } from './project-files.js'
 

@@ -1,6 +1,6 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { InstarError, parseBundleManifest, type BundleManifest } from '@instar/core'
+import { InstarError, parseBundleManifest, type BundleManifest } from '@instar/formats'
 import { computeNativeSha256, hashFile } from './file-hashes.js'
 
 export interface Bundle {

@@ -3,7 +3,7 @@
 // author's files, any occurrence of a member's name is treated as a use, except as a member of `crypto`. Installed packages use the same
 // names for other things. So in their code, only a member of a field named `ctx` or `context` is treated as a use.
 
-import type { HostCapability } from '@instar/core'
+import type { HostCapability } from '@instar/formats'
 import { hasTypeRevisions } from '@instar/simulator-runtime/derive'
 import type { ModuleMetadata } from './module-metadata.js'
 import { extractAuthorCode } from './source-map.js'

@@ -1,4 +1,4 @@
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import type { Contract, MethodKind } from '@instar/simulator-runtime'
 import {
   compareContractTypes,

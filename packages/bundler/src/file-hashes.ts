@@ -1,7 +1,7 @@
 import { createHash, hash } from 'node:crypto'
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
 import { setImmediate } from 'node:timers/promises'
-import { bundleChunkBytes, type BundleManifest, type ManifestFile } from '@instar/core'
+import { bundleChunkBytes, type BundleManifest, type ManifestFile } from '@instar/formats'
 
 /** Creates the manifest of a bundle with one file. It lists the size and the hash of the file, and the hash of every chunk. */
 export function createSingleFileManifest(path: string, bytes: Uint8Array): BundleManifest {

@@ -4,7 +4,7 @@
 // is imported in both ways would also run twice, once under each URL.
 
 import { unescape } from 'node:querystring'
-import { maybeParseJson, pinnedAssetUrlPrefix, toUrlPath } from '@instar/core'
+import { maybeParseJson, pinnedAssetUrlPrefix, toUrlPath } from '@instar/formats'
 import { Parser } from 'htmlparser2'
 import { isScriptSource } from './page-scripts.js'
 

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import { forkConfined } from '@instar/sandbox/confinement'
 import { addDetectedCapabilities } from './capabilities.js'
 import type { ModuleInspectionReply, ModuleMetadata } from './module-metadata.js'

@@ -8,7 +8,7 @@ import {
   type TransformKind,
   validateDeclaredLosses,
   validateHealthPolicy
-} from '@instar/core'
+} from '@instar/formats'
 import type {
   ClassDefinition,
   Contract,

@@ -10,7 +10,7 @@ import {
   omitUndefined,
   parseBundleManifest,
   type BundleManifest
-} from '@instar/core'
+} from '@instar/formats'
 import { isInsideFolder } from '@instar/disk'
 import { withReleaseFolder } from './archive.js'
 import { HardcodedBuildPathScanner } from './build-path-scanner.js'

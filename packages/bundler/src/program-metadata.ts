@@ -1,4 +1,4 @@
-import { omitUndefined, type Program, validateProgram } from '@instar/core'
+import { omitUndefined, type Program, validateProgram } from '@instar/formats'
 import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 
 /**

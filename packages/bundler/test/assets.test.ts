@@ -1,7 +1,7 @@
 import { chmodSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { assetBytesMax, parseAssetIndex, parseBundleManifest } from '@instar/core'
+import { assetBytesMax, parseAssetIndex, parseBundleManifest } from '@instar/formats'
 import { assert, expect, onTestFinished, test } from 'vitest'
 import { addAssetsToBundle } from '../src/assets.js'
 import { createModuleBundle } from '../src/build-bundle.js'

@@ -3,7 +3,7 @@ import { createRequire, SourceMap, type SourceMapPayload } from 'node:module'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { parseBundleManifest } from '@instar/core'
+import { parseBundleManifest } from '@instar/formats'
 import { buildBundle } from '../src/build-bundle.js'
 import { readBundle } from '../src/bundle-files.js'
 

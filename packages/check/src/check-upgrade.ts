@@ -1,7 +1,7 @@
 import { rm } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
-import { assertNodeVersion, omitUndefined } from '@instar/core'
+import { assertNodeVersion, omitUndefined } from '@instar/formats'
 import { createTemporaryFolder } from '@instar/simulator-runtime/internal'
 import type { ArgumentsByMethod } from './arguments/call-pools.js'
 import type { CallsSpecification } from './calls-specification.js'

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { invariant } from '@instar/core'
+import { invariant } from '@instar/formats'
 import { createSeededRandom } from '@instar/simulator-runtime/internal'
 import type { ArgumentsByMethod } from './arguments/call-pools.js'
 import { emptyTestCoverage } from './coverage/gaps.js'

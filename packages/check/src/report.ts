@@ -1,4 +1,4 @@
-import { formatNameList } from '@instar/core'
+import { formatNameList } from '@instar/formats'
 import { describeForbiddenActions } from '@instar/sandbox/confinement'
 import { describeGaps, type CheckGap } from './coverage/gaps.js'
 import { determinismAdvice } from './remedies.js'

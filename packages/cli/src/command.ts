@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import { Command as Commander, type ErrorOptions, Help, Option } from 'commander'
 import { defaultKeystoreFolder, type Io, resolveKeystoreFolder } from './io.js'
 import { parseDuration } from './options/values.js'

@@ -1,4 +1,4 @@
-import { CallError, InstarError } from '@instar/core'
+import { CallError, InstarError } from '@instar/formats'
 import { CommanderError } from 'commander'
 
 /** The exit codes of `instar`, for scripts. docs/reference/cli.md lists them. */

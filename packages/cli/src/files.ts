@@ -2,7 +2,7 @@ import { createReadStream, statSync } from 'node:fs'
 import { mkdir, rename, writeFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { buffer } from 'node:stream/consumers'
-import { InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf } from '@instar/formats'
 
 /** Writes a temporary file and then renames it, so that an interrupted write leaves the old file intact. */
 export async function writeAtomically(path: string, bytes: Uint8Array | string): Promise<void> {

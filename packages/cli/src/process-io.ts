@@ -3,7 +3,7 @@ import { emitKeypressEvents } from 'node:readline'
 import { createInterface } from 'node:readline/promises'
 import { Writable } from 'node:stream'
 import { isatty } from 'node:tty'
-import { errorCodeOf, InstarError, omitUndefined } from '@instar/core'
+import { errorCodeOf, InstarError, omitUndefined } from '@instar/formats'
 import { passphraseEnvVariable, type ProcessIo, type RedrawableArea } from './io.js'
 
 /** Longest line that a command reads from standard input. Tickets are much shorter. */

@@ -1,4 +1,4 @@
-import { CallError, formatCount, InstarError, messageOf } from '@instar/core'
+import { CallError, formatCount, InstarError, messageOf } from '@instar/formats'
 import type { UnansweredQuestionsError } from '@instar/planner'
 import { CommanderError } from 'commander'
 import { quote } from 'shlex'

@@ -2,7 +2,7 @@ import { cp, mkdtemp, readFile, rm, stat, symlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { parseTicket } from '@instar/core'
+import { parseTicket } from '@instar/formats'
 import { readGenesisSeed, type NeighbourStatus } from '@instar/node/control'
 import {
   buildPublishableDocuments,
@@ -17,7 +17,7 @@ import {
   signProposal,
   type TrustState,
   verifyCurrentCertificate
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import { createPeerIds, memoryLedger } from '../../signer/test/network-kit.js'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { runCliCaptured } from '../src/run.js'

@@ -2,7 +2,7 @@ import { cp, mkdtemp, readdir, readFile, rm, stat, symlink, writeFile } from 'no
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import type { Descriptor } from '@instar/core'
+import type { Descriptor } from '@instar/formats'
 import { readGenesisSeed } from '@instar/node/control'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { runCliCaptured } from '../src/run.js'

@@ -1,5 +1,5 @@
 import { buffer } from 'node:stream/consumers'
-import { computeBundleId, encodeTicket, InstarError, omitUndefined, parseBundleManifest } from '@instar/core'
+import { computeBundleId, encodeTicket, InstarError, omitUndefined, parseBundleManifest } from '@instar/formats'
 import { ControlServer } from '@instar/node'
 import type {
   ControlEvent,
@@ -9,7 +9,12 @@ import type {
   PeerStatus,
   WatchedResult
 } from '@instar/node/control'
-import { createEmptyTrustState, listTrustedUpgrades, parseCertificate, verifyTrustDocument } from '@instar/signer'
+import {
+  createEmptyTrustState,
+  listTrustedUpgrades,
+  parseCertificate,
+  verifyTrustDocument
+} from '@instar/signer/internal'
 import { pino } from 'pino'
 import { sampleOverview, sampleRollOut } from '../../node/test/operator/control/fake-peer-control.js'
 

@@ -3,7 +3,7 @@
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import type { ProcessIo } from '../src/io.js'
 import { runCli } from '../src/run.js'

@@ -1,7 +1,7 @@
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { type BundleManifest, computeBundleId, type Descriptor } from '@instar/core'
+import { type BundleManifest, computeBundleId, type Descriptor } from '@instar/formats'
 import {
   buildPublishableDocuments,
   createHaltOrder,
@@ -15,7 +15,7 @@ import {
   signProposal,
   type Keystore,
   type TrustState
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { runCliCaptured } from '../src/run.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
@@ -180,7 +180,7 @@ describe('instar halt', () => {
   it('works even if an older order was signed and never published', async () => {
     const trusted = await state()
     const nowMs = Date.now()
-    const { openSigningLedger } = await import('@instar/signer')
+    const { openSigningLedger } = await import('@instar/signer/internal')
     const order = createHaltOrder(trusted, { version: 1, order: 'halt', reason: 'forgotten', nowMs })
     const signer = own.keysFor('halt')[0]!
     const ledger = openSigningLedger(join(folder, 'own', 'ledger'))
@@ -200,7 +200,7 @@ describe('instar halt', () => {
       expect((await instar(['network', 'renew', '--role', 'admission', '-o', file])).code).toBe(5)
     const trusted = await state()
     const nowMs = Date.now() + 86_400_000
-    const { openSigningLedger } = await import('@instar/signer')
+    const { openSigningLedger } = await import('@instar/signer/internal')
     const signer = own.keysFor('admission')[0]!
     const ledger = openSigningLedger(join(folder, 'own', 'ledger'))
     await signProposal(createProposal('admission', {}, { trusted, nowMs }), { trusted, signer, ledger, nowMs })

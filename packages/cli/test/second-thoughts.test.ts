@@ -3,7 +3,7 @@
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { type BundleManifest, computeBundleId, type Descriptor } from '@instar/core'
+import { type BundleManifest, computeBundleId, type Descriptor } from '@instar/formats'
 import {
   buildNextDescriptorHeader,
   createKeystore,
@@ -11,7 +11,7 @@ import {
   createProposal,
   encodeProposal,
   restoreTrustState
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
 import { runInstarInProcess } from './in-process.js'

@@ -1,7 +1,7 @@
 import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { encodeTicket } from '@instar/core'
+import { encodeTicket } from '@instar/formats'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { runCliCaptured } from '../src/run.js'
 

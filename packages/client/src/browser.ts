@@ -1,5 +1,5 @@
 // The entry point of `@instar/client` for browsers. It lets a Node program and a web page import the same contract file.
-export { CallError, InstarError, type CallErrorCode } from '@instar/core'
+export { CallError, InstarError, type CallErrorCode } from '@instar/formats'
 export {
   command,
   defineContract,

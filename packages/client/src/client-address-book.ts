@@ -1,4 +1,4 @@
-import { setAndEvictOldest } from '@instar/core'
+import { setAndEvictOldest } from '@instar/formats'
 
 const peersMax = 256
 const callTargetsMax = 1024

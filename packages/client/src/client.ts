@@ -6,7 +6,7 @@ import {
   isLaterRelease,
   messageOf,
   omitUndefined
-} from '@instar/core'
+} from '@instar/formats'
 import {
   buildRelayedAddress,
   ChannelPool,

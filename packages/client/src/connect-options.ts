@@ -1,4 +1,4 @@
-import { InstarError, parseTicket, type Ticket } from '@instar/core'
+import { InstarError, parseTicket, type Ticket } from '@instar/formats'
 import type { ChannelLimits } from '@instar/rpc'
 import type { PrivateKey } from '@libp2p/interface'
 import type { Dialler } from './dialler.js'

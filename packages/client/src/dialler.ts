@@ -1,4 +1,4 @@
-import { InstarError, messageOf, omitUndefined, unlessAborted } from '@instar/core'
+import { InstarError, messageOf, omitUndefined, unlessAborted } from '@instar/formats'
 import {
   closeIfSilent,
   Connector,

@@ -12,7 +12,7 @@ export type { ClientLog, ClientTimeouts, ConnectOptions } from './connect-option
 export type { Dialler } from './dialler.js'
 export type { ServedContract, ServedMethod } from '@instar/simulator-runtime/codec'
 // Re-exported so that client programs need no other Instar package.
-export { CallError, InstarError, type CallErrorCode } from '@instar/core'
+export { CallError, InstarError, type CallErrorCode } from '@instar/formats'
 export { del, get, json, patch, post, put } from '@instar/simulator-runtime'
 export {
   command,

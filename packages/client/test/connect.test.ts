@@ -1,5 +1,5 @@
 import { cachedDataVersionTag } from 'node:v8'
-import { CallError, encodeTicket } from '@instar/core'
+import { CallError, encodeTicket } from '@instar/formats'
 import { command, defineContract, flow, query, type StubOf } from '@instar/simulator-runtime'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { afterEach, describe, expect, it, vi } from 'vitest'

@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { type CallHeader, RpcCaller, type RpcCallerInit } from '@instar/rpc'
 import { decodeValue, encodeValue, openSession, openSessionMethodName } from '@instar/simulator-runtime/codec'
 import { createTestObject, type TestObject } from '@instar/simulator-runtime/testing'

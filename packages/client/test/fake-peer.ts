@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { CallError, omitUndefined } from '@instar/core'
+import { CallError, omitUndefined } from '@instar/formats'
 import {
   type CallHeader,
   ChannelPool,

@@ -1,14 +1,13 @@
 import { describe, expect, it } from 'vitest'
+import { type Announcement, chainIdPrefixOf } from '@instar/formats'
 import {
-  type Announcement,
-  chainIdPrefixOf,
   listApplicableGates,
   explainWhyNotAdmitted,
   listAdmittedPeers,
   type PeerAdmission,
   unadmittedPeersMax
 } from '../src/index.js'
-import { classUpgrade, createVersionLog, network } from './descriptors.js'
+import { classUpgrade, createVersionLog, network } from '../../formats/test/descriptors.js'
 import { phaseOf, simulateOnePeer } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 

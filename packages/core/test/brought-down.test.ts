@@ -1,8 +1,7 @@
 import { describe, expect, it } from 'vitest'
+import { createFailureReason, omitUndefined } from '@instar/formats'
 import { phaseOf, simulateOnePeer } from './one-peer.js'
 import type { Simulation, SimulatedPeer } from './simulation.js'
-import { omitUndefined } from '../src/primitives/defined.js'
-import { createFailureReason } from '../src/index.js'
 
 const twin = { future: 'twin', past: 'twin', transform: 'mapping', back: 'exact' } as const
 const cause = 'its event loop was blocked for 10000 ms, so it was killed, while Counter version 2, add ran'

@@ -1,6 +1,13 @@
 import { describe, expect, it } from 'vitest'
-import { buildRoutingTable, type ClassUpgrade, createFailureReason, type Effect } from '../src/index.js'
-import { asPatch, classUpgrade, createVersionLog, repairDescriptor, twinUpgrade } from './descriptors.js'
+import { type ClassUpgrade, createFailureReason } from '@instar/formats'
+import { buildRoutingTable, type Effect } from '../src/index.js'
+import {
+  asPatch,
+  classUpgrade,
+  createVersionLog,
+  repairDescriptor,
+  twinUpgrade
+} from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
 import { budget } from '../../../test/property-budget.js'

@@ -1,8 +1,9 @@
 import { describe, expect, it } from 'vitest'
+import { comparePhases, type ClassUpgrade } from '@instar/formats'
 import { budget } from '../../../test/property-budget.js'
-import { comparePhases, listApplicableGates, type ClassUpgrade, type Wait, type PeerAdmission } from '../src/index.js'
+import { listApplicableGates, type Wait, type PeerAdmission } from '../src/index.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement, strangerAdmission } from './claims.js'
-import { classUpgrade, createVersionLog } from './descriptors.js'
+import { classUpgrade, createVersionLog } from '../../formats/test/descriptors.js'
 import { phaseOf, simulateOnePeer } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
 

@@ -1,13 +1,6 @@
-import {
-  type Announcement,
-  chainIdPrefixOf,
-  type CoreEvent,
-  type PeerAdmission,
-  type PeerState,
-  type Phase,
-  sha256Hex
-} from '../src/index.js'
-import { network } from './descriptors.js'
+import { type Announcement, chainIdPrefixOf, type Phase, sha256Hex } from '@instar/formats'
+import type { CoreEvent, PeerAdmission, PeerState } from '../src/index.js'
+import { network } from '../../formats/test/descriptors.js'
 
 /** The part of a simulated peer that these functions use. */
 interface AnnouncementReceiver {

@@ -1,8 +1,9 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
+import { type ClassUpgrade, sha256Hex } from '@instar/formats'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { type ClassUpgrade, type PeerAdmission, type PeerState, previewCleanUp, sha256Hex } from '../src/index.js'
-import { classUpgrade, createVersionLog, twinUpgrade } from './descriptors.js'
+import { type PeerAdmission, type PeerState, previewCleanUp } from '../src/index.js'
+import { classUpgrade, createVersionLog, twinUpgrade } from '../../formats/test/descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const loses = 'what came last'

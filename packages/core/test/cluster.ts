@@ -3,11 +3,11 @@ import {
   sha256Hex,
   type ClassUpgrade,
   type Descriptor,
-  type Effect,
   type Program,
   type VersionLog
-} from '../src/index.js'
-import { classUpgrade, descriptor } from './descriptors.js'
+} from '@instar/formats'
+import type { Effect } from '../src/index.js'
+import { classUpgrade, descriptor } from '../../formats/test/descriptors.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
 
 /** The fields that make a version a replicated program. */

@@ -2,8 +2,9 @@
 // upgrade leaves a conversion in the state, whose code the peer must keep.
 
 import { expect, it } from 'vitest'
-import { listPlanModules, previewCleanUp, type ClassUpgrade, type Descriptor, type HostPlan } from '../src/index.js'
-import { asPatch, classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
+import { listPlanModules, type ClassUpgrade, type Descriptor, type HostPlan } from '@instar/formats'
+import { previewCleanUp } from '../src/index.js'
+import { asPatch, classUpgrade, createVersionLog, repairDescriptor } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation } from './simulation.js'
 

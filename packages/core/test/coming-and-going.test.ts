@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
-import { type Announcement } from '../src/index.js'
+import type { Announcement } from '@instar/formats'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
-import { createVersionLog } from './descriptors.js'
+import { createVersionLog } from '../../formats/test/descriptors.js'
 import { Simulation } from './simulation.js'
 
 const minute = 60_000

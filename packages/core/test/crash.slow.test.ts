@@ -1,8 +1,9 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import type { HostPlan } from '@instar/formats'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { type Effect, type HostPlan } from '../src/index.js'
-import { createVersionLog } from './descriptors.js'
+import type { Effect } from '../src/index.js'
+import { createVersionLog } from '../../formats/test/descriptors.js'
 import { crashHost } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { createFailureReason, type ClassUpgrade } from '../src/index.js'
-import { classUpgrade, createVersionLog } from './descriptors.js'
+import { createFailureReason, type ClassUpgrade } from '@instar/formats'
+import { classUpgrade, createVersionLog } from '../../formats/test/descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const missed = { of: 'probe', ok: false, code: 'Failed', cause: createFailureReason('probe', 'no answer') } as const

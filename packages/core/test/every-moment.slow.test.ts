@@ -3,8 +3,8 @@
 // stopped upgrade.
 
 import { describe, expect, it } from 'vitest'
-import { type ClassUpgrade, createFailureReason, type Descriptor, type HostPlan } from '../src/index.js'
-import { classUpgrade, createVersionLog, repairDescriptor, twinUpgrade } from './descriptors.js'
+import { type ClassUpgrade, createFailureReason, type Descriptor, type HostPlan } from '@instar/formats'
+import { classUpgrade, createVersionLog, repairDescriptor, twinUpgrade } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
 import { budget } from '../../../test/property-budget.js'

@@ -7,8 +7,15 @@ import {
   withMinimumInstarVersion,
   type ClassUpgrade,
   type Descriptor
-} from '../src/index.js'
-import { asExtension, asPatch, classUpgrade, createVersionLog, descriptor, repairDescriptor } from './descriptors.js'
+} from '@instar/formats'
+import {
+  asExtension,
+  asPatch,
+  classUpgrade,
+  createVersionLog,
+  descriptor,
+  repairDescriptor
+} from '../../formats/test/descriptors.js'
 import { Simulation, type SimulationOptions } from './simulation.js'
 
 const lasting = { ...asExtension, retirement: { quietMs: 86_400_000 } }

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { classUpgrade, createVersionLog } from './descriptors.js'
+import { classUpgrade, createVersionLog } from '../../formats/test/descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation } from './simulation.js'
 

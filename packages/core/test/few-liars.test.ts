@@ -1,9 +1,9 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
+import { versionPhases, type Announcement, type Phase } from '@instar/formats'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { versionPhases, type Announcement, type Phase } from '../src/index.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
-import { classUpgrade, createVersionLog } from './descriptors.js'
+import { classUpgrade, createVersionLog } from '../../formats/test/descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const minute = 60_000

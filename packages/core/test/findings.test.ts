@@ -1,17 +1,17 @@
 // The table of checks decides what may accept a finding, and Instar 0.5.0 reads the findings in its own form.
 
 import { describe, expect, it } from 'vitest'
-import { acceptFindings, describeFindings } from '../src/health/findings.js'
 import {
   acceptances,
+  acceptFindings,
   checkNames,
   createLossFinding,
-  fromStoredTestResults,
+  describeFindings,
+  type Finding,
   isBlockingFinding,
-  ruleOf,
-  toStoredTestResults,
-  type Finding
-} from '../src/index.js'
+  ruleOf
+} from '@instar/formats'
+import { fromStoredTestResults, toStoredTestResults } from '../src/index.js'
 
 const loss = createLossFinding({ kind: 'rows', name: 'comments', before: 1204, after: 0 })
 const error: Finding = { check: 'error', subject: 'GET /notes', result: 'answers with status 500' }

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { createFailureReason, type ClassUpgrade, type HostPlan } from '../src/index.js'
-import { classUpgrade, createVersionLog } from './descriptors.js'
+import { createFailureReason, type ClassUpgrade, type HostPlan } from '@instar/formats'
+import { classUpgrade, createVersionLog } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulationOptions } from './simulation.js'
 

@@ -1,21 +1,18 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { propertyRuns } from '../../../test/property-budget.js'
 import {
   type Announcement,
   appendVersion,
-  buildRoutingTable,
   chainIdPrefixOf,
   type ClassUpgrade,
-  type CoreEvent,
   type Descriptor,
-  findDivergedVersion,
-  findHaltOrFork,
   type Phase,
   type VersionLog
-} from '../src/index.js'
+} from '@instar/formats'
+import { propertyRuns } from '../../../test/property-budget.js'
+import { buildRoutingTable, type CoreEvent, findDivergedVersion, findHaltOrFork } from '../src/index.js'
 import { listMatchingPeers } from '../src/gates/peer-queries.js'
-import { classUpgrade, createVersionLog, descriptor, twinUpgrade } from './descriptors.js'
+import { classUpgrade, createVersionLog, descriptor, twinUpgrade } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 import { certifiedAdmission } from './claims.js'

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { resolveHealthPolicy } from '../src/health/policy.js'
+import { resolveHealthPolicy } from '@instar/formats'
 import {
   createTrialMonitor,
   evaluateHealth,

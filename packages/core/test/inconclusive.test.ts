@@ -1,8 +1,9 @@
 // Every rehearsal and trial ends as passed, failed or inconclusive. Each row lists what happens at a peer, and where that must end.
 
 import { describe, expect, it } from 'vitest'
-import type { ClassUpgrade, OperatorCommand, ResponseStats } from '../src/index.js'
-import { asPatch, classUpgrade, descriptor, repairDescriptor } from './descriptors.js'
+import type { ClassUpgrade } from '@instar/formats'
+import type { OperatorCommand, ResponseStats } from '../src/index.js'
+import { asPatch, classUpgrade, descriptor, repairDescriptor } from '../../formats/test/descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 

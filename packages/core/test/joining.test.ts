@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest'
-import { type Announcement, type ClassUpgrade, type Descriptor, type PeerAdmission } from '../src/index.js'
+import type { Announcement, ClassUpgrade, Descriptor } from '@instar/formats'
+import type { PeerAdmission } from '../src/index.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement, strangerAdmission } from './claims.js'
-import { classUpgrade, createVersionLog } from './descriptors.js'
+import { classUpgrade, createVersionLog } from '../../formats/test/descriptors.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
 
 // These tests check at which version a new peer begins (§14). This depends on the announcements that it receives from its neighbours, and

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { classUpgrade, createVersionLog, descriptor, twinUpgrade } from './descriptors.js'
+import { classUpgrade, createVersionLog, descriptor, twinUpgrade } from '../../formats/test/descriptors.js'
 import { Simulation } from './simulation.js'
 
 function world(lines: string[], over: Partial<ConstructorParameters<typeof Simulation>[0]> = {}): Simulation {

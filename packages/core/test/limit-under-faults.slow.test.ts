@@ -3,7 +3,7 @@ import { expect, it } from 'vitest'
 import { budget, propertyRuns } from '../../../test/property-budget.js'
 import type { CoreEvent } from '../src/index.js'
 import { Cluster, replicatedProgramFields } from './cluster.js'
-import { classUpgrade } from './descriptors.js'
+import { classUpgrade } from '../../formats/test/descriptors.js'
 import type { SimulatedPeer } from './simulation.js'
 
 /** Changes what a peer's core knows before each input. */

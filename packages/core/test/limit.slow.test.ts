@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { type ClassUpgrade, type Schedule } from '../src/index.js'
+import type { ClassUpgrade, Schedule } from '@instar/formats'
 import { Cluster, replicatedProgramFields } from './cluster.js'
-import { classUpgrade, repairDescriptor } from './descriptors.js'
+import { classUpgrade, repairDescriptor } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import type { SimulatedPeer } from './simulation.js'
 

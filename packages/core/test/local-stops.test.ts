@@ -7,7 +7,7 @@ import {
   findRejoinVersionNeedingApproval,
   type CoreEvent
 } from '../src/index.js'
-import { classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
+import { classUpgrade, createVersionLog, repairDescriptor } from '../../formats/test/descriptors.js'
 import { phaseOf, simulateOnePeer } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 

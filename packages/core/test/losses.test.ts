@@ -7,14 +7,12 @@ import {
   type DataCount,
   type DataLoss,
   type Descriptor,
-  findLastDataCount,
   type HostPlan,
   isDeclaredLoss,
-  listDeclaredDataLosses,
-  type StateRehearsalSummary,
   validateDeclaredLosses
-} from '../src/index.js'
-import { asPatch, classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
+} from '@instar/formats'
+import { findLastDataCount, listDeclaredDataLosses, type StateRehearsalSummary } from '../src/index.js'
+import { asPatch, classUpgrade, createVersionLog, repairDescriptor } from '../../formats/test/descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const comments: DataLoss = { kind: 'rows', name: 'comments', before: 1204, after: 600, hint: 'a stored value' }

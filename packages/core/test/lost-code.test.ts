@@ -1,8 +1,8 @@
 // test/storm/reports.slow.test.ts has the stories in which the upgrade does not need the lost code.
 
 import { expect, it } from 'vitest'
-import type { ClassUpgrade } from '../src/index.js'
-import { classUpgrade, createVersionLog } from './descriptors.js'
+import type { ClassUpgrade } from '@instar/formats'
+import { classUpgrade, createVersionLog } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation } from './simulation.js'
 

@@ -1,9 +1,10 @@
 import { expect, it, vi } from 'vitest'
-import { admittedPeersMax, type Phase } from '../src/index.js'
+import type { Phase } from '@instar/formats'
+import { admittedPeersMax } from '../src/index.js'
 import { buildSchedulePeerInputs } from '../src/lifecycle/schedule/schedule-peers.js'
 import { refreshPeerQueryCache } from '../src/gates/peer-queries.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
-import { createVersionLog } from './descriptors.js'
+import { createVersionLog } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation } from './simulation.js'
 

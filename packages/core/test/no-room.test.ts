@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { createFailureReason, type HostPlan } from '../src/index.js'
-import { createVersionLog } from './descriptors.js'
+import { createFailureReason, type HostPlan } from '@instar/formats'
+import { createVersionLog } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation } from './simulation.js'
 

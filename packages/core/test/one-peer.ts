@@ -1,5 +1,5 @@
-import { type ClassUpgrade, createFailureReason, omitUndefined } from '../src/index.js'
-import { classUpgrade, createVersionLog } from './descriptors.js'
+import { type ClassUpgrade, createFailureReason, omitUndefined } from '@instar/formats'
+import { classUpgrade, createVersionLog } from '../../formats/test/descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 /**

@@ -1,13 +1,14 @@
 import { expect, it } from 'vitest'
-import { sha256Hex } from '../src/codec/hash.js'
 import {
+  appendVersion,
+  type Descriptor,
   encodeDescriptor,
   parseDescriptor,
   parseDescriptorOrOutline,
-  type Descriptor
-} from '../src/descriptor/descriptor.js'
-import { appendVersion, type VersionLog } from '../src/version-log/version-log.js'
-import { createVersionLog, descriptor, repairDescriptor } from './descriptors.js'
+  sha256Hex,
+  type VersionLog
+} from '@instar/formats'
+import { createVersionLog, descriptor, repairDescriptor } from '../../formats/test/descriptors.js'
 import { Simulation } from './simulation.js'
 
 const novel = encodeDescriptor({ ...descriptor(createVersionLog(1), { runtime: '>=9.0.0' }), novelty: 1 } as Descriptor)

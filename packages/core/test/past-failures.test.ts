@@ -1,11 +1,6 @@
 import { expect, it } from 'vitest'
-import {
-  buildOperatorAdvice,
-  createFailureReason,
-  findRetirementBlocker,
-  listLocalProblems,
-  type ClassUpgrade
-} from '../src/index.js'
+import { createFailureReason, type ClassUpgrade } from '@instar/formats'
+import { buildOperatorAdvice, findRetirementBlocker, listLocalProblems } from '../src/index.js'
 import { crashHost, phaseOf, simulateOnePeer } from './one-peer.js'
 
 const dayMs = 86_400_000

@@ -1,13 +1,8 @@
 import { describe, expect, it } from 'vitest'
-import {
-  defaultTiming,
-  describeUpgradeDeadline,
-  listWaitsForPeers,
-  selectWaitsForStuckPeers,
-  type ClassUpgrade
-} from '../src/index.js'
+import { defaultTiming, type ClassUpgrade } from '@instar/formats'
+import { describeUpgradeDeadline, listWaitsForPeers, selectWaitsForStuckPeers } from '../src/index.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
-import { asPatch, classUpgrade, createVersionLog, twinUpgrade } from './descriptors.js'
+import { asPatch, classUpgrade, createVersionLog, twinUpgrade } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 

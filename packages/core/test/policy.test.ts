@@ -1,15 +1,13 @@
 import { describe, expect, it } from 'vitest'
 import {
-  buildRoutingTable,
-  effectivePolicy,
   fullTextOf,
-  listLocalProblems,
   type ClassUpgrade,
   type LocalPolicy,
   type PolicyField,
   type PolicyOverrides
-} from '../src/index.js'
-import { classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
+} from '@instar/formats'
+import { buildRoutingTable, effectivePolicy, listLocalProblems } from '../src/index.js'
+import { classUpgrade, createVersionLog, repairDescriptor } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { satisfiesNodeRequirement } from '../src/descriptor/descriptor.js'
-import { type ClassUpgrade, type MachineMeasurement } from '../src/index.js'
-import { classUpgrade, createVersionLog, twinUpgrade } from './descriptors.js'
+import { type ClassUpgrade, satisfiesNodeRequirement } from '@instar/formats'
+import type { MachineMeasurement } from '../src/index.js'
+import { classUpgrade, createVersionLog, twinUpgrade } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 

@@ -3,7 +3,6 @@ import {
   createFailureReason,
   defaultTiming,
   encodeDescriptor,
-  findUnrunnableVersion,
   listProgramProcesses,
   parseDescriptor,
   sha256Hex,
@@ -11,8 +10,9 @@ import {
   type ClassUpgrade,
   type PeerConfig,
   type Program
-} from '../src/index.js'
-import { classUpgrade, createVersionLog, descriptor, repairDescriptor } from './descriptors.js'
+} from '@instar/formats'
+import { findUnrunnableVersion } from '../src/index.js'
+import { classUpgrade, createVersionLog, descriptor, repairDescriptor } from '../../formats/test/descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const filesOf = (version: number, platform: string): string => sha256Hex(`${version} ${platform}`)

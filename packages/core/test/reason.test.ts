@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { buildRoutingTable, createFailureReason, errorToReason, fullTextOf, InstarError } from '../src/index.js'
-import { classUpgrade, createVersionLog } from './descriptors.js'
+import { createFailureReason, errorToReason, fullTextOf, InstarError } from '@instar/formats'
+import { buildRoutingTable } from '../src/index.js'
+import { classUpgrade, createVersionLog } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
 

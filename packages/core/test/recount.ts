@@ -1,34 +1,39 @@
-import { isSwitchingOrOnTrial } from '../src/phase.js'
+import {
+  type ClassLineage,
+  classNameAtVersion,
+  computeRollOutPosition,
+  findClassLineage,
+  findClassUpgrade,
+  findSupersedingVersion,
+  isFailurePhase,
+  isStoppedPhase,
+  isSwitchingOrOnTrial,
+  type LocalPeerAttributes,
+  omitUndefined,
+  type PeerCountRow,
+  peerIdsPerRowMax,
+  type RemotePeerAttributes,
+  rollOutPositionBuckets,
+  versionEntryOf
+} from '@instar/formats'
 // A naive reference implementation that scans the whole roster for each query about other peers. Tests compare the cached results against
 // it.
 
-import { computeRollOutPosition } from '../src/roster/roll-out-position.js'
-import { peerIdsPerRowMax, rollOutPositionBuckets } from '../src/state/schedule-inputs.js'
 import {
   announcesCrashLoop,
   findAnnouncedPhase,
-  findClassLineage,
   findFirstDivergentVersion,
-  findSupersedingVersion,
-  isFailurePhase,
   isReachable,
   isServingVersion,
-  isStoppedPhase,
   listAdmittedPeers,
   listPermittedGroups,
-  type LocalPeerAttributes,
   type Now,
-  omitUndefined,
-  type PeerCountRow,
   type PeerState,
-  type RemotePeerAttributes,
   resolveTrialHealthPolicy,
   type RosterEntry,
-  versionEntryOf,
   type VersionProgress
 } from '../src/index.js'
 import { peerWaitTimeoutMs, totalWaitedMs } from '../src/lifecycle/schedule/schedule-peers.js'
-import { classNameAtVersion, findClassUpgrade, type ClassLineage } from '../src/version-log/version-log.js'
 
 const idOf = ({ announcement }: RosterEntry): string => announcement.peer
 const keyOf = (lineage: ClassLineage | undefined) => lineage && `${lineage.since} ${lineage.className}`

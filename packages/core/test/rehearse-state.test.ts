@@ -2,8 +2,9 @@
 // upgrade, and whether the result survives a restart.
 
 import { describe, expect, it } from 'vitest'
-import type { CoreEvent, HostPlan } from '../src/index.js'
-import { classUpgrade, createVersionLog, twinUpgrade } from './descriptors.js'
+import type { HostPlan } from '@instar/formats'
+import type { CoreEvent } from '../src/index.js'
+import { classUpgrade, createVersionLog, twinUpgrade } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 

@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest'
-import { findUnrunnableVersion, type ClassUpgrade, type Phase } from '../src/index.js'
+import type { ClassUpgrade, Phase } from '@instar/formats'
+import { findUnrunnableVersion } from '../src/index.js'
 import { findRunBlocker } from '../src/hosting/programs.js'
-import { classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
+import { classUpgrade, createVersionLog, repairDescriptor } from '../../formats/test/descriptors.js'
 import { Simulation } from './simulation.js'
 
 type Fields = Partial<ClassUpgrade>

@@ -2,15 +2,9 @@
 // It also replays recent queries. A peer that catches up skips neither the replay nor the count.
 
 import { describe, expect, it } from 'vitest'
-import {
-  findLastDataCount,
-  findLastReplay,
-  type ClassUpgrade,
-  type DataCount,
-  type Descriptor,
-  type ReplayResult
-} from '../src/index.js'
-import { asPatch, classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
+import type { ClassUpgrade, DataCount, Descriptor } from '@instar/formats'
+import { findLastDataCount, findLastReplay, type ReplayResult } from '../src/index.js'
+import { asPatch, classUpgrade, createVersionLog, repairDescriptor } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 

@@ -1,14 +1,15 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import { type Announcement, createFailureReason } from '@instar/formats'
+import { listServedOldVersions, lowestRunnableVersion, type PeerAdmission, type PeerState } from '../src/index.js'
 import {
-  type Announcement,
-  createFailureReason,
-  listServedOldVersions,
-  lowestRunnableVersion,
-  type PeerAdmission,
-  type PeerState
-} from '../src/index.js'
-import { classUpgrade, createVersionLog, descriptor, network, repairDescriptor, twinUpgrade } from './descriptors.js'
+  classUpgrade,
+  createVersionLog,
+  descriptor,
+  network,
+  repairDescriptor,
+  twinUpgrade
+} from '../../formats/test/descriptors.js'
 import { phaseOf, simulateOnePeer } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest'
 import { step } from '../src/index.js'
 import { runLifecycleRules, type LifecycleRule } from '../src/lifecycle/run-rules.js'
 import { createStepContext, setPhase } from '../src/state/step-context.js'
-import { classUpgrade, createVersionLog, twinUpgrade } from './descriptors.js'
+import { classUpgrade, createVersionLog, twinUpgrade } from '../../formats/test/descriptors.js'
 import { phaseOf, simulateOnePeer } from './one-peer.js'
 import { Simulation } from './simulation.js'
 

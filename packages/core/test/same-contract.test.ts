@@ -3,13 +3,12 @@ import {
   appendVersion,
   encodeDescriptor,
   findCalledContractId,
-  listServedOldVersions,
   listVersionsWithContract,
   parseDescriptor,
   type ClassUpgrade,
-  type PeerAdmission,
   type VersionLog
-} from '../src/index.js'
+} from '@instar/formats'
+import { listServedOldVersions, type PeerAdmission } from '../src/index.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement, strangerAdmission } from './claims.js'
 import {
   classUpgrade,
@@ -19,7 +18,7 @@ import {
   patchOfCounter2,
   repairDescriptor,
   twinUpgrade
-} from './descriptors.js'
+} from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 

@@ -1,7 +1,8 @@
 import { expect, it } from 'vitest'
-import { previewCleanUp, type ScheduleInputs, sha256Hex, type Strategy } from '../src/index.js'
+import { type ScheduleInputs, sha256Hex, type Strategy } from '@instar/formats'
+import { previewCleanUp } from '../src/index.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
-import { classUpgrade, createVersionLog } from './descriptors.js'
+import { classUpgrade, createVersionLog } from '../../formats/test/descriptors.js'
 import { Simulation, type SimulationOptions } from './simulation.js'
 
 const go = { decision: 'upgrade', reason: 'go' } as const

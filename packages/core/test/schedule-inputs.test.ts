@@ -1,8 +1,9 @@
 import { expect, it } from 'vitest'
-import { type Announcement, type Effect, type Phase } from '../src/index.js'
+import type { Announcement, Phase } from '@instar/formats'
+import type { Effect } from '../src/index.js'
 import { buildScheduleInputs } from '../src/lifecycle/schedule/schedule-inputs.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
-import { classUpgrade, createVersionLog } from './descriptors.js'
+import { classUpgrade, createVersionLog } from '../../formats/test/descriptors.js'
 import { Simulation } from './simulation.js'
 
 /** Creates a peer that has received version 2, with helpers for inspecting its schedule's inputs. */

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import type { ClassUpgrade } from '../src/index.js'
-import { repairDescriptor, twinUpgrade } from './descriptors.js'
+import type { ClassUpgrade } from '@instar/formats'
+import { repairDescriptor, twinUpgrade } from '../../formats/test/descriptors.js'
 import { phaseOf, simulateOnePeer } from './one-peer.js'
 
 // A peer may load a simulation object only on the state for which its author has written it.

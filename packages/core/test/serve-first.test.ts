@@ -1,15 +1,8 @@
 import { expect, it } from 'vitest'
-import {
-  createPeerState,
-  defaultPolicy,
-  defaultTiming,
-  step,
-  type CoreEvent,
-  type JournalEntry,
-  type Phase
-} from '../src/index.js'
+import { defaultPolicy, defaultTiming, type Phase } from '@instar/formats'
+import { createPeerState, step, type CoreEvent, type JournalEntry } from '../src/index.js'
 import { createAnnouncement, strangerAdmission } from './claims.js'
-import { createVersionLog } from './descriptors.js'
+import { createVersionLog } from '../../formats/test/descriptors.js'
 
 const log = createVersionLog(2)
 const refOf = (version: number) => ({ version, chainId: log[version - 1]!.chainId.slice(0, 16) })

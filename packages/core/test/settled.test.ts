@@ -1,8 +1,9 @@
 import { expect, it } from 'vitest'
-import { defaultTiming, sha256Hex, type ClassUpgrade, type Effect, type HostPlan, type Program } from '../src/index.js'
+import { defaultTiming, sha256Hex, type ClassUpgrade, type HostPlan, type Program } from '@instar/formats'
+import type { Effect } from '../src/index.js'
 import { committedInstarRelease } from '../src/hosting/instar-releases.js'
 import { Cluster, replicatedProgramFields } from './cluster.js'
-import { classUpgrade, descriptor, repairDescriptor } from './descriptors.js'
+import { classUpgrade, descriptor, repairDescriptor } from '../../formats/test/descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import type { SimulatedPeer, SimulationOptions } from './simulation.js'
 

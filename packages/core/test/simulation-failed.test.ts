@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest'
-import { buildRoutingTable, createFailureReason } from '../src/index.js'
+import { createFailureReason } from '@instar/formats'
+import { buildRoutingTable } from '../src/index.js'
 import { phaseOf, simulateOnePeer } from './one-peer.js'
-import { classUpgrade, createVersionLog } from './descriptors.js'
+import { classUpgrade, createVersionLog } from '../../formats/test/descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const cause = 'the future simulation object of Counter failed in $add: it threw'

@@ -1,42 +1,44 @@
 import {
   type Announcement,
-  type AvailabilityGroup,
-  buildCompactedJournal,
-  buildRoutingTable,
-  type CoreEvent,
   createFailureReason,
-  createPeerState,
   defaultPolicy,
   defaultTiming,
   type Descriptor,
   descriptorHash,
-  type Effect,
-  type EffectOutcome,
-  explainPhase,
-  findWait,
   fullTextOf,
   type HostPlan,
-  type JournalEntry,
   listPlanModules,
   type LocalPolicy,
-  type MachineMeasurement,
-  type Now,
   type OldStateBackup,
+  omitUndefined,
   type PeerConfig,
-  type PeerState,
-  rehearsalSummaryWithoutMeasurements,
   type ScheduleDecision,
   selectDecisionRelevantFields,
   sha256Hex,
   type StateMeta,
+  type SwitchStage,
+  type Timing
+} from '@instar/formats'
+import {
+  type AvailabilityGroup,
+  buildCompactedJournal,
+  buildRoutingTable,
+  type CoreEvent,
+  createPeerState,
+  type Effect,
+  type EffectOutcome,
+  explainPhase,
+  findWait,
+  type JournalEntry,
+  type MachineMeasurement,
+  type Now,
+  type PeerState,
+  rehearsalSummaryWithoutMeasurements,
   type StateRehearsalSummary,
   step,
-  type SwitchStage,
-  type Timing,
   type Wait
 } from '../src/index.js'
-import { network } from './descriptors.js'
-import { omitUndefined } from '../src/primitives/defined.js'
+import { network } from '../../formats/test/descriptors.js'
 import { certifiedAdmission } from './claims.js'
 
 /** The data of a peer that survive a crash of its process. */

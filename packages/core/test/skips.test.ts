@@ -1,13 +1,8 @@
 import { expect, it } from 'vitest'
-import {
-  buildRoutingTable,
-  findOperatorCommandBlocker,
-  type ClassUpgrade,
-  type Descriptor,
-  type MigrationSteps
-} from '../src/index.js'
+import type { ClassUpgrade, Descriptor, MigrationSteps } from '@instar/formats'
+import { buildRoutingTable, findOperatorCommandBlocker } from '../src/index.js'
 import { findAnnouncedPhase } from '../src/roster/entry.js'
-import { asPatch, classUpgrade, descriptor, repairDescriptor } from './descriptors.js'
+import { asPatch, classUpgrade, descriptor, repairDescriptor } from '../../formats/test/descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation, type SimulationOptions } from './simulation.js'
 

@@ -1,17 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import {
-  createPeerState,
-  defaultPolicy,
-  defaultTiming,
-  step,
-  type JournalEntry,
-  type PeerState,
-  type Phase,
-  type StoredStateVersion,
-  type VersionLog,
-  type VersionRef
-} from '../src/index.js'
-import { createVersionLog } from './descriptors.js'
+import { defaultPolicy, defaultTiming, type Phase, type VersionLog, type VersionRef } from '@instar/formats'
+import { createPeerState, step, type JournalEntry, type PeerState, type StoredStateVersion } from '../src/index.js'
+import { createVersionLog } from '../../formats/test/descriptors.js'
 
 const log = createVersionLog(2)
 const walked = createVersionLog(3)

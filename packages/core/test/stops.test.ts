@@ -1,14 +1,14 @@
 import { describe, expect, it } from 'vitest'
-import {
-  buildCompactedJournal,
-  buildRoutingTable,
-  findHealthWait,
-  type ClassUpgrade,
-  type Descriptor,
-  type Phase
-} from '../src/index.js'
+import type { ClassUpgrade, Descriptor, Phase } from '@instar/formats'
+import { buildCompactedJournal, buildRoutingTable, findHealthWait } from '../src/index.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
-import { classUpgrade, createVersionLog, descriptor, repairDescriptor, twinUpgrade } from './descriptors.js'
+import {
+  classUpgrade,
+  createVersionLog,
+  descriptor,
+  repairDescriptor,
+  twinUpgrade
+} from '../../formats/test/descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { classUpgrade, createVersionLog, descriptor, repairDescriptor } from './descriptors.js'
+import { classUpgrade, createVersionLog, descriptor, repairDescriptor } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { buildRoutingTable, omitUndefined, type ClassUpgrade, type Descriptor } from '../src/index.js'
-import { classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
+import { omitUndefined, type ClassUpgrade, type Descriptor } from '@instar/formats'
+import { buildRoutingTable } from '../src/index.js'
+import { classUpgrade, createVersionLog, repairDescriptor } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 

@@ -1,13 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import {
-  buildAdviceToSkipVersion,
-  createFailureReason,
-  detectCrashLoop,
-  fullTextOf,
-  type HostPlan,
-  listAnnouncedProblems
-} from '../src/index.js'
-import { classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
+import { createFailureReason, fullTextOf, type HostPlan } from '@instar/formats'
+import { buildAdviceToSkipVersion, detectCrashLoop, listAnnouncedProblems } from '../src/index.js'
+import { classUpgrade, createVersionLog, repairDescriptor } from '../../formats/test/descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 

@@ -1,21 +1,13 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
+import { type Announcement, chainIdPrefixOf, omitUndefined, versionPhases } from '@instar/formats'
 import { propertyRuns } from '../../../test/property-budget.js'
 import { findPeerReadinessWait } from '../src/gates/schedule-gate.js'
-import {
-  type Announcement,
-  chainIdPrefixOf,
-  findHealthWait,
-  listReachableMembers,
-  listServedOldVersions,
-  omitUndefined,
-  type PeerAdmission,
-  versionPhases
-} from '../src/index.js'
+import { findHealthWait, listReachableMembers, listServedOldVersions, type PeerAdmission } from '../src/index.js'
 import { isCommittedByMajority } from '../src/lifecycle/upgrade/catch-up.js'
 import { buildSchedulePeerInputs, recordAwaitedPeers } from '../src/lifecycle/schedule/schedule-peers.js'
 import { certifiedAdmission, createAnnouncement } from './claims.js'
-import { classUpgrade, createVersionLog } from './descriptors.js'
+import { classUpgrade, createVersionLog } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import * as recount from './recount.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'

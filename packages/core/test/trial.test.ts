@@ -1,16 +1,8 @@
 import { describe, expect, it } from 'vitest'
-import {
-  buildCompactedJournal,
-  type CallStats,
-  type ClassUpgrade,
-  createFailureReason,
-  type Effect,
-  type EffectOutcome,
-  findHealthWait,
-  fullTextOf
-} from '../src/index.js'
+import { type ClassUpgrade, createFailureReason, fullTextOf } from '@instar/formats'
+import { buildCompactedJournal, type CallStats, type Effect, type EffectOutcome, findHealthWait } from '../src/index.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
-import { classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
+import { classUpgrade, createVersionLog, repairDescriptor } from '../../formats/test/descriptors.js'
 import { crashHost, phaseOf, simulateOnePeer } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 

@@ -1,15 +1,20 @@
 import { expect, it } from 'vitest'
-import { sha256Hex } from '../src/codec/hash.js'
-import { encodeDescriptor, parseDescriptor, type Descriptor, type InstarUpdate } from '../src/descriptor/descriptor.js'
-import { isMoreThanOneMinorVersionAhead } from '../src/descriptor/runtime.js'
+import {
+  appendVersion,
+  createFailureReason,
+  type Descriptor,
+  encodeDescriptor,
+  fullTextOf,
+  type InstarUpdate,
+  isMoreThanOneMinorVersionAhead,
+  parseDescriptor,
+  sha256Hex
+} from '@instar/formats'
 import { committedInstarRelease, listNeededInstarBundles } from '../src/hosting/instar-releases.js'
-import { createFailureReason } from '../src/reason.js'
-import { appendVersion } from '../src/version-log/version-log.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
-import { classUpgrade, createVersionLog, descriptor } from './descriptors.js'
+import { classUpgrade, createVersionLog, descriptor } from '../../formats/test/descriptors.js'
 import { crashHost } from './one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from './simulation.js'
-import { fullTextOf } from '../src/index.js'
 
 const { schedule } = classUpgrade(2)
 

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { buildCompactedJournal, comparePhases, createFailureReason, sha256Hex } from '../src/index.js'
-import { classUpgrade, createVersionLog } from './descriptors.js'
+import { comparePhases, createFailureReason, sha256Hex } from '@instar/formats'
+import { buildCompactedJournal } from '../src/index.js'
+import { classUpgrade, createVersionLog } from '../../formats/test/descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 

@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest'
 import { listLocalProblems } from '../src/index.js'
-import { classUpgrade, createVersionLog } from './descriptors.js'
+import { classUpgrade, createVersionLog } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulationOptions } from './simulation.js'
 

@@ -6,7 +6,7 @@ import { readFile } from 'node:fs/promises'
 import { createServer, request, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { pipeline } from 'node:stream/promises'
-import { InstarError, instarVersion, messageOf, omitUndefined } from '@instar/core'
+import { InstarError, instarVersion, messageOf, omitUndefined } from '@instar/formats'
 import { instarReleaseHeader, readControlApiAccess } from '@instar/node/control'
 
 export interface DashboardInit {

@@ -1,5 +1,5 @@
 import type { FileHandle } from 'node:fs/promises'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import pLimit from 'p-limit'
 import { toDiskError, translateDiskErrors } from './disk-errors.js'
 import { writeSynced } from './durable-file.js'

@@ -1,4 +1,4 @@
-import { errorCodeOf, InstarError, messageOf } from '@instar/core'
+import { errorCodeOf, InstarError, messageOf } from '@instar/formats'
 import { toPathError } from './path-errors.js'
 
 /** Runs a file operation. If it fails, throws an `InstarError` that names the path. */

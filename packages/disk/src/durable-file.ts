@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process'
 import { constants, open, readdir, rename, rm, type FileHandle } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { promisify } from 'node:util'
-import { useAndClose } from '@instar/core'
+import { useAndClose } from '@instar/formats'
 
 /** The data to write at the current position, or a function that changes the file. */
 type FileContent = string | Uint8Array | ((file: FileHandle) => Promise<void>)

@@ -2,7 +2,7 @@
 // namespace can read them. Once this process has such a helper, functions that need those files run in the helper
 // (program/src/helper/file-helper.ts).
 
-import { errorCodeOf } from '@instar/core'
+import { errorCodeOf } from '@instar/formats'
 
 /** A helper process that accesses files as the root user of the containers' user namespace. */
 export interface FileHelper {

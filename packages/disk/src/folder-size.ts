@@ -1,7 +1,7 @@
 import { lstatSync } from 'node:fs'
 import { opendir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { errorCodeOf } from '@instar/core'
+import { errorCodeOf } from '@instar/formats'
 import { getFileHelperOrRethrow } from './file-helper.js'
 
 /**

@@ -1,6 +1,6 @@
 import { statfsSync } from 'node:fs'
 import { statfs } from 'node:fs/promises'
-import { formatSize, InstarError } from '@instar/core'
+import { formatSize, InstarError } from '@instar/formats'
 
 /** Returns how many bytes this process can still write to the disk of a folder. */
 export type MeasureFreeSpace = (folder: string) => Promise<number>

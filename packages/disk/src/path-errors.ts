@@ -1,7 +1,7 @@
 import { readFileSync, statSync } from 'node:fs'
 import { access } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
-import { errorCodeOf, InstarError, messageOf } from '@instar/core'
+import { errorCodeOf, InstarError, messageOf } from '@instar/formats'
 
 /**
  * Explains why this process cannot use a path. Possible reasons are its owner, its mode, a read-only file system, a mount point, or a file

@@ -21,7 +21,7 @@ import {
 } from 'node:fs'
 import { chmod, mkdir, readdir, rename, rmdir, unlink, writeFile } from 'node:fs/promises'
 import { basename, dirname, resolve } from 'node:path'
-import { errorCodeOf, ignoreMissingFile } from '@instar/core'
+import { errorCodeOf, ignoreMissingFile } from '@instar/formats'
 import { syncPath } from './durable-file.js'
 import { getFileHelperOrRethrow } from './file-helper.js'
 

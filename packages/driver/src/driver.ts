@@ -1,12 +1,5 @@
-import type {
-  DetectedCodeFeatures,
-  Effect,
-  FailedCall,
-  HostPlan,
-  OldStateBackup,
-  ProbeOutcome,
-  StateMeta
-} from '@instar/core'
+import type { DetectedCodeFeatures, Effect, ProbeOutcome } from '@instar/core'
+import type { FailedCall, HostPlan, OldStateBackup, StateMeta } from '@instar/formats'
 import type { CallHeader, Cancellation } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { FacadeDescription } from '@instar/simulator-runtime/peer'

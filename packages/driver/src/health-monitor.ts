@@ -1,18 +1,15 @@
 import {
   acceptableMedianLatencyMs,
-  classAtVersion,
   findMonitoredVersion,
-  isIntroducingOrAwaitingUpgrade,
   isServerErrorStatus,
   resolveTrialHealthPolicy,
-  type CallErrorCode,
   type CallStats,
   type CoreEvent,
-  type FailedCall,
   type FailedOutgoingCall,
   type PeerState,
   type ResponseStats
 } from '@instar/core'
+import { classAtVersion, isIntroducingOrAwaitingUpgrade, type CallErrorCode, type FailedCall } from '@instar/formats'
 import { isBuiltInMethod } from '@instar/simulator-runtime/codec'
 import type { HostCallHeader } from './driver.js'
 import { CallLatencyHistogram } from './latency-histogram.js'

@@ -1,12 +1,12 @@
+import type { ProbeOutcome } from '@instar/core'
 import {
   CallError,
   createFailureReason,
   formatHintToRaiseTimeout,
   messageOf,
   unlessAborted,
-  type Json,
-  type ProbeOutcome
-} from '@instar/core'
+  type Json
+} from '@instar/formats'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import type { ProbeEffect, ServiceCallTarget } from './driver.js'
 

@@ -1,10 +1,5 @@
-import {
-  InstarError,
-  messageOf,
-  type ErrorCode,
-  type RehearsalHostPlans,
-  type StateRehearsalSummary
-} from '@instar/core'
+import type { RehearsalHostPlans, StateRehearsalSummary } from '@instar/core'
+import { InstarError, messageOf, type ErrorCode } from '@instar/formats'
 import { computeDiskReserveBytes, FreeSpaceMonitor, type ScratchFolderManager } from '@instar/disk'
 import type { Logger } from 'pino'
 import { toDriverError } from './switch.js'

@@ -1,12 +1,6 @@
 import { setTimeout as wait } from 'node:timers/promises'
-import {
-  InstarError,
-  listActiveConversions,
-  omitUndefined,
-  type CodeRef,
-  type StateMeta,
-  type StoredStateVersion
-} from '@instar/core'
+import type { StoredStateVersion } from '@instar/core'
+import { InstarError, listActiveConversions, omitUndefined, type CodeRef, type StateMeta } from '@instar/formats'
 import { BackgroundThrottle, createDamagedStateFileError, readStateMeta } from '@instar/simulator-runtime/peer'
 import type { Logger } from 'pino'
 import { TableVerifier } from '@instar/disk/level'

@@ -1,4 +1,4 @@
-import { InstarError, messageOf, type StateMeta, type SwitchStage } from '@instar/core'
+import { InstarError, messageOf, type StateMeta, type SwitchStage } from '@instar/formats'
 import { findDiskOrSystemError, type TwinBuildProgress } from '@instar/simulator-runtime/peer'
 
 export interface SwitchOptions {

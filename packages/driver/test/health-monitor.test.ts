@@ -1,15 +1,12 @@
+import { createPeerState, type CoreEvent, type PeerState, type VersionProgress } from '@instar/core'
 import {
   appendVersion,
-  createPeerState,
   defaultTiming,
   findClassLineage,
   type ClassUpgrade,
-  type CoreEvent,
   type Descriptor,
-  type HostPlan,
-  type PeerState,
-  type VersionProgress
-} from '@instar/core'
+  type HostPlan
+} from '@instar/formats'
 import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import type { HostCallHeader } from '../src/driver.js'
 import { CallHealthMonitor, type CallFailure } from '../src/health-monitor.js'

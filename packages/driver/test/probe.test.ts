@@ -1,4 +1,5 @@
-import { CallError, type Effect } from '@instar/core'
+import type { Effect } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { expect, it } from 'vitest'
 import type { ServiceCallTarget } from '../src/driver.js'
 import { callProbeMethod } from '../src/probe.js'

@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { SelfCheckingWorkload, type StoreClient } from '../src/demo/checked-load.js'

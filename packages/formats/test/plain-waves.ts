@@ -1,9 +1,9 @@
 // A naive reference implementation of gates/waves.ts. It applies the same rules without any optimisation, and tests compare the two.
 
 import type { RollOutStage, SimpleStrategy } from '../src/descriptor/schedule.js'
-import { isInStage, type WaveOrder, type WavePeer } from '../src/gates/waves.js'
-import { formatShortPeerIds } from '../src/state/wait.js'
-import type { WaveWaitReason } from '../src/state/schedule-inputs.js'
+import { isInStage, type WaveOrder, type WavePeer } from '../src/schedule/waves.js'
+import { formatShortPeerIds } from '../src/format.js'
+import type { WaveWaitReason } from '../src/schedule/schedule-inputs.js'
 
 const wavePassedShare = 0.8
 const stuckShare = 0.05

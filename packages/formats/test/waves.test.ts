@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { findReasonToWaitForWave, sortIntoWaves, type WaveOrder, type WaveStatus } from '../src/gates/waves.js'
+import { findReasonToWaitForWave, sortIntoWaves, type WaveOrder, type WaveStatus } from '../src/schedule/waves.js'
 import * as plain from './plain-waves.js'
 
 const id = fc.nat(40).map(String)

@@ -7,7 +7,7 @@ import {
   messageOf,
   omitUndefined,
   type ProgramPlan
-} from '@instar/core'
+} from '@instar/formats'
 import { type BoundEndpoint, findBindError, type PluggedDriver, usesSecondaryPorts } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import pLimit from 'p-limit'

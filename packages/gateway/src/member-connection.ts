@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net'
-import type { CallError } from '@instar/core'
+import type { CallError } from '@instar/formats'
 import type { TunnelSocket } from '@instar/rpc'
 
 /** A connection that another member's program has made to an endpoint of this peer. */

@@ -1,14 +1,13 @@
 import {
-  findClassLineage,
   isAdmitted,
   isLive,
   listPermittedGroups,
   noServiceClassName,
   type Now,
   type PeerAdmission,
-  type PeerState,
-  type VersionLog
+  type PeerState
 } from '@instar/core'
+import { findClassLineage, type VersionLog } from '@instar/formats'
 import { encodeNetworkMembers, type MemberWithGroups } from '@instar/simulator-runtime/peer'
 
 export interface MemberListWatcherInit {

@@ -8,7 +8,7 @@
 import { once } from 'node:events'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import type { CallHealthMonitor, ProgramLease, ProgramGate } from '@instar/driver'
 import { joinSockets, resetSocket } from '@instar/driver/sockets'
 import type { Logger } from 'pino'

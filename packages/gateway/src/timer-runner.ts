@@ -1,13 +1,5 @@
-import {
-  CallError,
-  findCalledContractId,
-  listVersionsAcceptingCalls,
-  messageOf,
-  type CoreEvent,
-  type PeerState,
-  type RoutingTable,
-  type VersionRoute
-} from '@instar/core'
+import type { CoreEvent, PeerState, RoutingTable, VersionRoute } from '@instar/core'
+import { CallError, findCalledContractId, listVersionsAcceptingCalls, messageOf } from '@instar/formats'
 import type { HostManager } from '@instar/host'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { runningRevisionPlaceholder, timerLimits, type TimerInfo } from '@instar/simulator-runtime/peer'

@@ -1,6 +1,7 @@
 // Test peers that only make and serve calls. They use real connections and a fake host, whose responses the test defines.
 
-import type { RoutingTable, VersionLog } from '@instar/core'
+import type { RoutingTable } from '@instar/core'
+import type { VersionLog } from '@instar/formats'
 import type { HostCallHeader, ServiceCallTarget } from '@instar/driver'
 import { createConnectionModules, type RpcHello } from '@instar/rpc'
 import { encodeValue, openSessionMethodName } from '@instar/simulator-runtime/codec'

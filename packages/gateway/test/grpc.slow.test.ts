@@ -10,7 +10,7 @@ import {
 import { createServer, type AddressInfo, type Socket } from 'node:net'
 import { promisify } from 'node:util'
 import * as grpc from '@grpc/grpc-js'
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 
 import { decodeValue, encodeValue, frameGrpcMessage } from '@instar/simulator-runtime/codec'
 import { expect, onTestFinished, test } from 'vitest'

@@ -1,9 +1,10 @@
-import { createPeerState, defaultPolicy, defaultTiming, type Announcement, type PeerAdmission } from '@instar/core'
+import { createPeerState, type PeerAdmission } from '@instar/core'
+import { defaultPolicy, defaultTiming, type Announcement } from '@instar/formats'
 import { MembershipSnapshot } from '@instar/simulator-runtime/internal'
 import fc from 'fast-check'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { certifiedAdmission, createAnnouncement, strangerAdmission } from '../../core/test/claims.js'
-import { classUpgrade, createLogOfUpgrades, gatewayUpgrade } from '../../core/test/descriptors.js'
+import { classUpgrade, createLogOfUpgrades, gatewayUpgrade } from '../../formats/test/descriptors.js'
 import { MemberListWatcher } from '../src/member-watch.js'
 
 /** Watches a network with two classes. Version 2 renames `Counter1` to `Counter2`. Certificates allow the groups `g` and `h`. */

@@ -1,4 +1,5 @@
-import { CallError, type VersionRoute } from '@instar/core'
+import type { VersionRoute } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { vi } from 'vitest'
 import type { Subscribe, SubscriptionDelivery, WatchRequest } from '../src/rpc/watch/subscription.js'

@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { isHttpCaller } from '@instar/core'
+import { isHttpCaller } from '@instar/formats'
 import { serveEnvelopedCall } from '@instar/host'
 import type { CallHeader } from '@instar/rpc'
 import { command, defineClass, defineContract, flow, query, type ObjectContext } from '@instar/simulator-runtime'

@@ -1,11 +1,5 @@
-import {
-  omitUndefined,
-  planLeavesStateUnchanged,
-  rehearsalSummaryWithoutMeasurements,
-  type DetectedCodeFeatures,
-  type HostPlan,
-  type ProbeOutcome
-} from '@instar/core'
+import { rehearsalSummaryWithoutMeasurements, type DetectedCodeFeatures, type ProbeOutcome } from '@instar/core'
+import { omitUndefined, planLeavesStateUnchanged, type HostPlan } from '@instar/formats'
 import {
   callProbeMethod,
   type Driver,

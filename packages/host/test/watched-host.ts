@@ -1,7 +1,7 @@
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { CodeRef, HostPlan } from '@instar/core'
+import type { CodeRef, HostPlan } from '@instar/formats'
 import { ScratchFolderManager } from '@instar/disk'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { pino } from 'pino'

@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process'
-import { errorCodeOf } from '@instar/core'
+import { errorCodeOf } from '@instar/formats'
 
 /** What the CLI command provides for building a release from images: temporary files, environment variables and progress output. */
 export interface ImageBuildContext {

@@ -7,7 +7,7 @@ import {
   omitUndefined,
   type ContainerDeclaration,
   type Program
-} from '@instar/core'
+} from '@instar/formats'
 import {
   cloneTree,
   findTreeFile,

@@ -1,4 +1,4 @@
-import { defaultLinuxCapabilities, omitUndefined, type ContainerDeclaration } from '@instar/core'
+import { defaultLinuxCapabilities, omitUndefined, type ContainerDeclaration } from '@instar/formats'
 import type { ResolvedComposeService } from './compose-file.js'
 
 /** Converts the keys of a compose service to the settings of its container. @throws Error */

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { basename, dirname, posix, relative, resolve } from 'node:path'
-import { envVarListingEnvFiles, envVarListingInlineVariables } from '@instar/core'
+import { envVarListingEnvFiles, envVarListingInlineVariables } from '@instar/formats'
 import * as z from 'zod'
 import { assignNetworks, type ServiceNetworks } from './compose-networks.js'
 import { findDockerCompose, type ComposeService, type MergedComposeFile } from './compose-tool.js'

@@ -4,7 +4,7 @@
 import { copyFileSync, existsSync, readdirSync, realpathSync, statSync } from 'node:fs'
 import { basename, join, posix, relative, resolve } from 'node:path'
 import { isEnvironmentFile, readProgramFiles } from '@instar/bundler'
-import { invariant } from '@instar/core'
+import { invariant } from '@instar/formats'
 import { isInsideFolder, resolveRealPath } from '@instar/disk'
 import { toVolumeName, type ImageMounts, type ImageServiceSpec } from './build-service.js'
 import type { ComposeFile, ComposeMount, ResolvedComposeService } from './compose-file.js'

@@ -1,4 +1,4 @@
-import type { ContainerDeclaration } from '@instar/core'
+import type { ContainerDeclaration } from '@instar/formats'
 import * as z from 'zod'
 
 /** The settings of a service that are derived from its `networks` key. */

@@ -9,7 +9,7 @@ import {
   omitUndefined,
   type Program,
   usesDataFolder
-} from '@instar/core'
+} from '@instar/formats'
 import { ImageServiceBuilder, type BuiltImageService } from './build-service.js'
 import { listDifferencesFromDocker, toContainerSettings } from './compose-container.js'
 import { readComposeFile, type ResolvedComposeService } from './compose-file.js'

@@ -4,7 +4,7 @@
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import * as z from 'zod'
 import { parseImageDocument } from './image-documents.js'
 import { type ImageBuildContext, runExternalTool } from './build-context.js'

@@ -13,7 +13,7 @@ import {
   parseImageTree,
   type BundleManifest,
   type ImageEntry
-} from '@instar/core'
+} from '@instar/formats'
 import { walkTree, type TreeFileContent, type TreeFolder, type TreeNode } from './file-tree.js'
 
 /**

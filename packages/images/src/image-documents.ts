@@ -1,7 +1,7 @@
 // The JSON documents of the OCI image specification, as far as Instar needs them.
 
 import { createHash } from 'node:crypto'
-import { maybeParseJson } from '@instar/core'
+import { maybeParseJson } from '@instar/formats'
 import * as z from 'zod'
 
 const digest = z.string().regex(/^sha256:[0-9a-f]{64}$/)

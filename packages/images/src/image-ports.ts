@@ -1,4 +1,4 @@
-import { mainEndpointName, type Program } from '@instar/core'
+import { mainEndpointName, type Program } from '@instar/formats'
 
 /** The endpoints of a program, by name. */
 export type ProgramEndpoints = NonNullable<Program['endpoints']>

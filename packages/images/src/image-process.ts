@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { constants } from 'node:os'
 import { posix } from 'node:path'
-import { defaultReadyTimeoutMs, omitUndefined, type Program } from '@instar/core'
+import { defaultReadyTimeoutMs, omitUndefined, type Program } from '@instar/formats'
 import { findTreeFile, type TreeFolder } from './file-tree.js'
 import type { ImageSettings } from './image-documents.js'
 

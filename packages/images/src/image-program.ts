@@ -7,7 +7,7 @@ import {
   mainEndpointName,
   omitUndefined,
   type Program
-} from '@instar/core'
+} from '@instar/formats'
 import { ImageServiceBuilder } from './build-service.js'
 import { assignEndpointNames, chooseMainPort, guessEndpointKind, type ImagePort } from './image-ports.js'
 import type { ImageBuildContext } from './build-context.js'

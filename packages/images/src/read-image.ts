@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { createReadStream, statSync } from 'node:fs'
 import { setFlagsFromString } from 'node:v8'
-import { formatSize, messageOf } from '@instar/core'
+import { formatSize, messageOf } from '@instar/formats'
 import { applyLayer, createTreeFolder, type TreeFolder } from './file-tree.js'
 import {
   computeOciDigest,

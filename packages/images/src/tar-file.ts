@@ -3,7 +3,7 @@ import { closeSync, createReadStream, fstatSync, openSync, readSync } from 'node
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip, createZstdDecompress } from 'node:zlib'
-import { imageBytesMax, imageEntriesMax } from '@instar/core'
+import { imageBytesMax, imageEntriesMax } from '@instar/formats'
 import { extract, type Header } from 'tar-stream'
 
 /** An entry of a tar file. `names` holds the segments of its path. */

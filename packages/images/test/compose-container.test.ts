@@ -1,4 +1,4 @@
-import { defaultLinuxCapabilities, type ContainerDeclaration } from '@instar/core'
+import { defaultLinuxCapabilities, type ContainerDeclaration } from '@instar/formats'
 import { expect, it } from 'vitest'
 import { listDifferencesFromDocker, toContainerSettings } from '../src/compose-container.js'
 import type { ResolvedComposeService } from '../src/compose-file.js'

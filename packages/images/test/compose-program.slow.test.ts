@@ -1,6 +1,6 @@
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { listProgramProcesses, type Program, receivesImportedEnvValue, validateProgram } from '@instar/core'
+import { listProgramProcesses, type Program, receivesImportedEnvValue, validateProgram } from '@instar/formats'
 import { describe, expect, it } from 'vitest'
 import { writeImage } from '../../../test/fixtures/images.js'
 import { needs } from '../../../test/fixtures/needs.js'

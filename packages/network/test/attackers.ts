@@ -3,7 +3,7 @@
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
-import type { Json } from '@instar/core'
+import type { Json } from '@instar/formats'
 import { onTestFinished } from 'vitest'
 import { createNode, type Libp2pNode } from '../src/overlay/libp2p-node.js'
 import { announcementTopicName, trustHeadsTopicName } from '../src/overlay/topics.js'

@@ -8,7 +8,7 @@ import {
   type BundleManifest,
   type Descriptor,
   type Json
-} from '@instar/core'
+} from '@instar/formats'
 import {
   type AdmissionChange,
   buildPublishableDocuments,
@@ -25,7 +25,7 @@ import {
   signProposal,
   type TrustState,
   verifyTrustDocument
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import { temporaryDirectory } from './peers.js'
 
 export interface TestNetwork {

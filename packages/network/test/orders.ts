@@ -1,7 +1,7 @@
 // Signs halt orders, forks and key rotations, for tests of how these documents spread between peers.
 
-import { encodeDescriptor, sha256Hex, toCanonicalJson, type Json } from '@instar/core'
-import { createKeyPair, loadKeystore, type Signer } from '@instar/signer'
+import { encodeDescriptor, sha256Hex, toCanonicalJson, type Json } from '@instar/formats'
+import { createKeyPair, loadKeystore, type Signer } from '@instar/signer/internal'
 import { createDescriptor, type TestNetwork } from './authors.js'
 
 const yearMs = 365 * 86_400_000

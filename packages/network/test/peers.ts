@@ -5,17 +5,14 @@ import { randomBytes } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { createPeerState, step, type PeerAdmission, type Roster } from '@instar/core'
 import {
-  createPeerState,
   defaultPolicy,
   defaultTiming,
   omitUndefined,
-  step,
   type Announcement,
-  type AnnouncementContent,
-  type PeerAdmission,
-  type Roster
-} from '@instar/core'
+  type AnnouncementContent
+} from '@instar/formats'
 import { pino } from 'pino'
 import { AdmissionService } from '../src/admission/admission-service.js'
 import { LivenessTracker } from '../src/liveness/liveness.js'

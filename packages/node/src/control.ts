@@ -87,7 +87,7 @@ export {
   resolveTemporaryRoot,
   toPathError
 } from '@instar/disk'
-export { instarVersion } from '@instar/core'
+export { instarVersion } from '@instar/formats'
 export { toJsonText } from '@instar/gateway/control'
 export type { PeerCopy } from './backup/copy-peer.js'
 export type { ExecOutput } from './operator/control/exec-stream.js'

@@ -16,8 +16,7 @@ export {
   type StoredProgramSettings
 } from './operator/settings/stopped-peer.js'
 // The published package bundles its own copy of these error classes. Callers must import them from here, or `instanceof` fails.
-export { CallError, InstarError } from '@instar/core'
-export { instarVersion } from '@instar/core'
+export { CallError, InstarError, instarVersion } from '@instar/formats'
 export { loadTrustStateAndPeerVersions, type PeerClassAndVersions } from './peer/stored-releases.js'
 export { summarisePeerData } from './peer/summarise-data.js'
 export {

@@ -3,7 +3,7 @@
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import type { DataPaths } from '@instar/disk'
 import type { DriverModule, DriverPlugin, PeerPaths, ServiceFiles } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'

@@ -1,6 +1,6 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { computeBundleId, encodeBundleManifest } from '@instar/core'
+import { computeBundleId, encodeBundleManifest } from '@instar/formats'
 import { dataPaths } from '@instar/disk'
 import { BundleStore } from '@instar/network/store'
 import { openStoppedPeer, type MirrorTransferPeer } from '../src/transfer/transfer-peer.js'

@@ -18,7 +18,7 @@ import {
   type MigrationSteps,
   type Program,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
 import { expect } from 'vitest'
 import type { ReleaseDraft } from '../src/draft/draft-upgrade.js'

@@ -11,7 +11,7 @@ import {
   type HostPlan,
   type ProcessPlan,
   type ProgramPlan
-} from '@instar/core'
+} from '@instar/formats'
 import type { ExecRequest, RunningExec } from '@instar/driver'
 import { resizeTerminal } from '@instar/sandbox'
 import type { ProgramJob } from './launch/environment.js'

@@ -5,6 +5,7 @@
 // processes of the program keep running. The core then requests a switch to the same plan, which starts only the missing process.
 
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import type { DetectedCodeFeatures, ProbeOutcome } from '@instar/core'
 import {
   CallError,
   InstarError,
@@ -15,13 +16,11 @@ import {
   readyProbeMethod,
   unlessAborted,
   useAndClose,
-  type DetectedCodeFeatures,
   type HostPlan,
   type OldStateBackup,
-  type ProbeOutcome,
   type ProcessPlan,
   type StateMeta
-} from '@instar/core'
+} from '@instar/formats'
 import type { ScratchFolderManager } from '@instar/disk'
 import {
   type Driver,

@@ -4,7 +4,7 @@
 // - If a program has routes but no translators, a host reads the routes once, and ends.
 // - A call that is not HTTP, such as `instar call`, starts a host. That host ends with the next switch.
 
-import { defaultModuleBundleId, type HostPlan, type StateMeta } from '@instar/core'
+import { defaultModuleBundleId, type HostPlan, type StateMeta } from '@instar/formats'
 import type { ModuleHost, ServedHostPlan, SwitchOptions } from '@instar/driver'
 import type { FacadeDescription } from '@instar/simulator-runtime/peer'
 import { withProgramPort, type RunningProgram } from './processes/program-runner.js'

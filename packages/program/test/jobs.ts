@@ -1,7 +1,7 @@
 import { mkdirSync, realpathSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { mainProcessOf, type ProgramPlan } from '@instar/core'
+import { mainProcessOf, type ProgramPlan } from '@instar/formats'
 import type { SandboxConfig } from '@instar/sandbox'
 import type { FolderVolumes, VolumeMount } from '../src/files/folder-volumes.js'
 import { createTemporaryFolder } from './files/folders.js'

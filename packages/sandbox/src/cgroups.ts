@@ -10,7 +10,7 @@ import { randomBytes } from 'node:crypto'
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { errorCodeOf, messageOf } from '@instar/core'
+import { errorCodeOf, messageOf } from '@instar/formats'
 import {
   hasCgroupLimits,
   planCgroups,

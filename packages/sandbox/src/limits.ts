@@ -7,7 +7,7 @@
 //   instar.service/commands/live/<group>/<leaf>  one command, with the limits of its container
 //   instar.service/commands/rehearsal/…          the same, with half of the tasks
 
-import type { ContainerDeclaration } from '@instar/core'
+import type { ContainerDeclaration } from '@instar/formats'
 import * as z from 'zod'
 
 export const cgroupLimitsSchema = z.strictObject({

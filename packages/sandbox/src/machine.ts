@@ -14,7 +14,7 @@ import {
 } from 'node:fs'
 import { userInfo } from 'node:os'
 import { dirname, isAbsolute, join, relative, resolve } from 'node:path'
-import { errorCodeOf } from '@instar/core'
+import { errorCodeOf } from '@instar/formats'
 import { isInsideFolder, resolveRealPath } from '@instar/disk'
 import { findExecutable, systemPath } from './executables.js'
 import { listMounts } from './mount-table.js'

@@ -3,7 +3,7 @@
 import { spawn, type ChildProcess } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
-import { errorCodeOf } from '@instar/core'
+import { errorCodeOf } from '@instar/formats'
 import { maskInheritedFileDescriptors } from './confinement/file-descriptors.js'
 import { findExecutable } from './executables.js'
 import { toPastaOptions, type ForwardedPort } from './pasta-arguments.js'

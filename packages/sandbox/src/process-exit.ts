@@ -1,4 +1,4 @@
-import { extractErrorLine } from '@instar/core'
+import { extractErrorLine } from '@instar/formats'
 
 /** How a process ended. */
 export interface ProcessExit {

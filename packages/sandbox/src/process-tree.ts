@@ -5,7 +5,7 @@
 // - The process's parent, or another process in the same session, belongs to the command. On macOS, the process group stands in for the session.
 
 import { setTimeout } from 'node:timers/promises'
-import { computeBackoffMs } from '@instar/core'
+import { computeBackoffMs } from '@instar/formats'
 import { listProcesses, readProc, selectByEnvironment, type ProcessEntry } from './process-table.js'
 
 /** The environment variable with the id of a command. Child processes inherit it. */

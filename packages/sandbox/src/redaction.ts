@@ -1,4 +1,4 @@
-import { toDatabaseBinding } from '@instar/core'
+import { toDatabaseBinding } from '@instar/formats'
 
 /** The minimum length of a value to redact. Shorter values, such as `true` or `8080`, would also match unrelated text. */
 const lengthMin = 8

@@ -1,6 +1,6 @@
 import { addAbortListener } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
-import { formatHintToRaiseTimeout, omitUndefined } from '@instar/core'
+import { formatHintToRaiseTimeout, omitUndefined } from '@instar/formats'
 import type { Logger } from 'pino'
 import { listTcpPortsWithLsof } from './bsd-tools.js'
 import type { HostOutput } from './host-output.js'

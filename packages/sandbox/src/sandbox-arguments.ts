@@ -1,7 +1,7 @@
 // Builds the command lines of bubblewrap and crun, without I/O. The code in sandbox.ts opens the necessary pipes and files, and starts the processes.
 
 import { resolve } from 'node:path'
-import { invariant } from '@instar/core'
+import { invariant } from '@instar/formats'
 import { isInsideFolder, type DataPaths } from '@instar/disk'
 import { systemPath } from './executables.js'
 import { buildOciRuntimeFiles, crunRuntimeFolder, toOciProcess } from './images/container-spec.js'

@@ -7,7 +7,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { userInfo } from 'node:os'
 import { promisify } from 'node:util'
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import { maskInheritedFileDescriptors } from './confinement/file-descriptors.js'
 import { findExecutable, systemPath } from './executables.js'
 import {

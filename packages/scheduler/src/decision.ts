@@ -1,4 +1,4 @@
-import type { ScheduleDecision, WaitKind } from '@instar/core'
+import type { ScheduleDecision, WaitKind } from '@instar/formats'
 
 /** Optional details of a schedule's decision to wait. */
 export interface WaitOptions {

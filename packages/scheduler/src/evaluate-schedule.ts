@@ -1,15 +1,15 @@
 // This file has an entry point of its own, because the sandbox for scheduling functions loads everything that the index imports.
 
+import type { EffectOutcome } from '@instar/core'
 import {
   type CodeRef,
   createFailureReason,
-  type EffectOutcome,
   messageOf,
   type ScheduleDecision,
   type ScheduleInputs,
   type Strategy,
   toLocalTime
-} from '@instar/core'
+} from '@instar/formats'
 import { wait } from './decision.js'
 import { evaluate } from './evaluate.js'
 

@@ -1,5 +1,5 @@
-import type { FunctionStrategy, ScheduleDecision, ScheduleInputs, SimpleStrategy, Strategy } from '@instar/core'
-import { buildUpgradeWaveOrder, isInStage } from '@instar/core/for-schedules'
+import type { FunctionStrategy, ScheduleDecision, ScheduleInputs, SimpleStrategy, Strategy } from '@instar/formats'
+import { buildUpgradeWaveOrder, isInStage } from '@instar/formats/for-schedules'
 import { factsOf, type ScheduleFunction, type TimeIn } from './facts.js'
 import { afterClass, at, bigFlip, eager, gradual, manual, whenIdle, window } from './strategies/conditions.js'
 import { all, any } from './strategies/combined.js'

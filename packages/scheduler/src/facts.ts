@@ -1,4 +1,4 @@
-import type { LocalPeerAttributes, LocalTime, RollOutStage, ScheduleDecision, ScheduleInputs } from '@instar/core'
+import type { LocalPeerAttributes, LocalTime, RollOutStage, ScheduleDecision, ScheduleInputs } from '@instar/formats'
 import { createPeers, type Peers } from './peers.js'
 
 /** The only inputs of a scheduling function. It cannot access files, the network or the system clock (R15). */

@@ -1,5 +1,5 @@
-import type { Labels, PeerCountRow, ScheduleInputs } from '@instar/core'
-import { hasLabels } from '@instar/core/for-schedules'
+import type { Labels, PeerCountRow, ScheduleInputs } from '@instar/formats'
+import { hasLabels } from '@instar/formats/for-schedules'
 import { standingOf, type UpgradeStanding } from './upgrade-status.js'
 
 /**

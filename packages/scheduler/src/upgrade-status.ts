@@ -1,4 +1,4 @@
-import type { Phase, RemotePeerAttributes } from '@instar/core'
+import type { Phase, RemotePeerAttributes } from '@instar/formats'
 
 /**
  * A peer's progress with a version:

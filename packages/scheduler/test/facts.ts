@@ -5,7 +5,7 @@ import {
   type RemotePeerAttributes,
   type ScheduleDecision,
   type ScheduleInputs
-} from '@instar/core'
+} from '@instar/formats'
 import { factsOf, type ScheduleFunction } from '../src/index.js'
 
 /** The version to which the peers upgrade in all tests of schedules. */

@@ -1,4 +1,4 @@
-import { toLocalTime } from '@instar/core'
+import { toLocalTime } from '@instar/formats'
 import { describe, expect, it } from 'vitest'
 import {
   afterClass,

@@ -6,7 +6,7 @@ import {
   type PeerCountRow,
   type Phase,
   type RemotePeerAttributes
-} from '@instar/core'
+} from '@instar/formats'
 import { factsOf, type ScheduleFunction } from '../src/index.js'
 import { version } from './facts.js'
 

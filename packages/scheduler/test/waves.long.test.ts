@@ -1,4 +1,4 @@
-import { computeRollOutPosition, type Phase, type RemotePeerAttributes } from '@instar/core'
+import { computeRollOutPosition, type Phase, type RemotePeerAttributes } from '@instar/formats'
 import { describe, expect, it } from 'vitest'
 import { inWaves } from '../src/strategies/waves.js'
 import { localPeer, otherPeer, runSchedule } from './facts.js'

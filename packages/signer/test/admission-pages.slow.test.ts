@@ -20,7 +20,7 @@ import {
   type AdmissionChange,
   type PeerExclusion,
   type TrustState
-} from '../src/index.js'
+} from '../src/internal.js'
 import { admissionPageEntriesMax, createAdmissionPage, toExclusionJson } from '../src/metadata/admission-page.js'
 import { encodePageLinkAsExclusion, excludedPeersTargetPath } from '../src/metadata/admission.js'
 import { encodeDocument } from '../src/metadata/document.js'

@@ -16,7 +16,7 @@ import {
   type InvitationWithKey,
   type Signer,
   type TrustState
-} from '../src/index.js'
+} from '../src/internal.js'
 import {
   applyDocuments,
   createTestNetwork,

@@ -1,4 +1,4 @@
-import { descriptorHash, encodeDescriptor, InstarError, parseDescriptor, type Descriptor } from '@instar/core'
+import { descriptorHash, encodeDescriptor, InstarError, parseDescriptor, type Descriptor } from '@instar/formats'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { nextDocumentNumberForSigner } from '../src/authoring/online-signing.js'
 import {
@@ -22,7 +22,7 @@ import {
   type Proposal,
   type ProposalOf,
   type TrustState
-} from '../src/index.js'
+} from '../src/internal.js'
 import {
   applyDocuments,
   createTestNetwork,

@@ -1,5 +1,5 @@
 import fc from 'fast-check'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import { revokedSerialsTargetPath } from '../src/metadata/admission.js'
@@ -26,7 +26,7 @@ import {
   type Proposal,
   type Signer,
   type TrustState
-} from '../src/index.js'
+} from '../src/internal.js'
 import {
   applyDocuments,
   createTestHaltOrder,

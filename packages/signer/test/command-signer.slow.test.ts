@@ -12,7 +12,7 @@ import {
   type KeyPair,
   type SignatureScheme,
   type Signer
-} from '../src/index.js'
+} from '../src/internal.js'
 
 let directory: string
 beforeEach(async () => {

@@ -15,7 +15,7 @@ import {
   trustFreshUntilMs,
   type TrustState,
   verifyTrustDocument
-} from '../src/index.js'
+} from '../src/internal.js'
 import { propertyRuns } from '../../../test/property-budget.js'
 import {
   applyDocuments,

@@ -11,7 +11,7 @@ import {
   restoreTrustState,
   type TrustState,
   verifyTrustDocument
-} from '../src/index.js'
+} from '../src/internal.js'
 import {
   applyDocuments,
   buildDelegations,

@@ -21,7 +21,7 @@ import {
   trustFreshUntilMs,
   type TrustState,
   verifyTrustDocument
-} from '../src/index.js'
+} from '../src/internal.js'
 import { signDocument } from '../src/authoring/document-bodies.js'
 import { excludedPeersTargetPath, groupTargetPath, revokedSerialsTargetPath } from '../src/metadata/admission.js'
 import {

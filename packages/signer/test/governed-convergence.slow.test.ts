@@ -18,7 +18,7 @@ import {
   trustFreshUntilMs,
   type TrustState,
   verifyTrustDocument
-} from '../src/index.js'
+} from '../src/internal.js'
 import {
   applyDocuments,
   applyUntilStable,

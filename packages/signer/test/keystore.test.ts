@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { inspect } from 'node:util'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { isValidSignature } from '../src/metadata/public-key.js'
-import { createKeyPair, createKeystore, loadKeystore, openSigningLedger, type LedgerEntry } from '../src/index.js'
+import { createKeyPair, createKeystore, loadKeystore, openSigningLedger, type LedgerEntry } from '../src/internal.js'
 
 let directory: string
 beforeEach(async () => {

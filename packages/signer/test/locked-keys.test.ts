@@ -12,7 +12,7 @@ import {
   readPassphraseFile,
   type KeyCountsByRole,
   type PassphraseSource
-} from '../src/index.js'
+} from '../src/internal.js'
 
 let directory: string
 beforeEach(async () => {

@@ -7,7 +7,7 @@ import {
   type ClassUpgrade,
   type Descriptor,
   type Json
-} from '@instar/core'
+} from '@instar/formats'
 import {
   buildDelegatedRoleBody,
   buildDelegationsJson,
@@ -42,7 +42,7 @@ import {
   type SigningLedger,
   type TrustState,
   type TrustStateEvent
-} from '../src/index.js'
+} from '../src/internal.js'
 
 export const nowMs = Date.parse('2030-01-01T00:00:00Z')
 export const dayMs = 86_400_000

@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import { beforeAll, describe, expect, it } from 'vitest'
 import type { JsonObject } from '../src/metadata/canonical-json.js'
 import type { MetadataRole, TopLevelRole } from '../src/metadata/document.js'
@@ -28,7 +28,7 @@ import {
   type SigningLedger,
   signProposal,
   type TrustState
-} from '../src/index.js'
+} from '../src/internal.js'
 import {
   applyDocuments,
   buildDelegations,

@@ -1,5 +1,5 @@
 import { createPublicKey, generateKeyPairSync } from 'node:crypto'
-import type { Json } from '@instar/core'
+import type { Json } from '@instar/formats'
 import { describe, expect, it } from 'vitest'
 import { hashCanonicalJson, type JsonObject } from '../src/metadata/canonical-json.js'
 import {
@@ -9,7 +9,7 @@ import {
   toCanonicalPublicKey,
   toKeyJson
 } from '../src/metadata/public-key.js'
-import { createKeyPair, signatureSchemes } from '../src/index.js'
+import { createKeyPair, signatureSchemes } from '../src/internal.js'
 
 const bytes = Buffer.from('what is signed')
 const read = (json: Json) => readKeyJson(hashCanonicalJson(json), json)

@@ -7,7 +7,7 @@ import {
   summariseTrustHeads,
   verifyTrustDocument,
   type Signer
-} from '../src/index.js'
+} from '../src/internal.js'
 import {
   applyDocuments,
   buildRootWithSigners,

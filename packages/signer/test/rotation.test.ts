@@ -24,7 +24,7 @@ import {
   type ProposalOf,
   type Signer,
   type TrustState
-} from '../src/index.js'
+} from '../src/internal.js'
 import { excludedPeersTargetPath } from '../src/metadata/admission.js'
 import {
   applyDocuments,

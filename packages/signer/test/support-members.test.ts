@@ -7,7 +7,7 @@ import {
   effectiveAdmissionRules,
   type AdmissionChange,
   type TrustState
-} from '../src/index.js'
+} from '../src/internal.js'
 import { applyDocuments, createTestNetwork, nowMs } from './network-kit.js'
 
 const [anna, ben] = ['a', 'b'].map(letter => `12D3KooW${letter.repeat(44)}`) as [string, string]

@@ -1,4 +1,4 @@
-import type { HostPlan } from '@instar/core'
+import type { HostPlan } from '@instar/formats'
 
 export const defaultHostLimits = {
   /**

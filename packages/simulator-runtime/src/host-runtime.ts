@@ -7,7 +7,7 @@ import {
   type HostPlan,
   type OldStateBackup,
   type StateMeta
-} from '@instar/core'
+} from '@instar/formats'
 import type { ConfigValues } from './definition/config.js'
 import { CallRunner } from './call/call-runner.js'
 import { untrackedMonotonicMs } from './watch/clock-reads.js'

@@ -1,4 +1,4 @@
-import type { CallErrorCode, FailedCall, CodeRef, ErrorCode, HostPlan, InstarError, StateMeta } from '@instar/core'
+import type { CallErrorCode, FailedCall, CodeRef, ErrorCode, HostPlan, InstarError, StateMeta } from '@instar/formats'
 import type { ServedMethod } from './codec/served-contract.js'
 import type { Method, MethodKind } from './contract/contract.js'
 import type { DeadlineScheduler } from './deadlines.js'

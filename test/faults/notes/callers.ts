@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import { expect } from 'vitest'
 import { pauseBetweenCalls } from '../../fixtures/pace.js'
 

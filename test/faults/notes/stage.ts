@@ -3,7 +3,7 @@ import { cp, mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from 'n
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
-import { createLocalNetwork } from '@instar/local-network'
+import { createLocalNetwork } from '@instar/cli/testing'
 import { expect } from 'vitest'
 import { exampleModule } from '../../fixtures/modules.js'
 import { isServing } from '../recover.js'

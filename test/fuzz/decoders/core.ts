@@ -19,7 +19,7 @@ import {
   parseTicket,
   sha256Hex,
   type Announcement
-} from '@instar/core'
+} from '@instar/formats'
 import { encodeBase58 } from '../base58.js'
 import { toSeed, type Decoder } from '../decoder.js'
 import { createSampleDescriptor, manifest, type FuzzedNetwork } from '../network.js'

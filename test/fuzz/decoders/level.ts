@@ -1,7 +1,7 @@
 import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { crc32c } from '@instar/core'
+import { crc32c } from '@instar/formats'
 import { parseLevelManifest } from '../../../packages/disk/dist/level/manifest.js'
 import { verifyLevelTable } from '../../../packages/disk/dist/level/table.js'
 import { flushLogToTables, openStateDatabase } from '../../../packages/simulator-runtime/dist/state/database.js'

@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { Channel, createTransportPair, Tunnel, type FrameTransport, type TransportEvents } from '@instar/rpc'
 import { createTokenProof, isTokenProofValid } from '@instar/rpc/token'
 import { decodeCallHeader, encodeCallHeader } from '../../../packages/rpc/dist/call/call-header.js'

@@ -1,5 +1,5 @@
 import { gzipSync } from 'node:zlib'
-import { CallError, parseTraceparent } from '@instar/core'
+import { CallError, parseTraceparent } from '@instar/formats'
 import {
   decodeValue,
   encodeValue,

@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import {
   createEmptyTrustState,
   effectiveAdmissionRules,
@@ -21,7 +21,7 @@ import {
   type TrustState,
   verifyCurrentCertificate,
   verifyTrustDocument
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import { buildTrustUpdateMessage } from '../../../packages/network/dist/overlay/head-message.js'
 import { encodeKeyFile, parseKeyFile, type PrivateKeySection } from '../../../packages/signer/dist/keys/key-file.js'
 import { parseSigningLedger } from '../../../packages/signer/dist/keys/ledger.js'

@@ -1,6 +1,6 @@
 import { cp } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { createLocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { fixturePath } from '../fixture.js'
 import { store } from '../fixtures/store.js'
 import { measureSelectedCases } from '../measurement/cases.js'

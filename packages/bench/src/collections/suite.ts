@@ -1,5 +1,5 @@
 import { rm } from 'node:fs/promises'
-import { createTemporaryFolder } from '@instar/local-network'
+import { createTemporaryFolder } from '@instar/cli/testing'
 import { collection, command, defineClass, defineContract, query, type ObjectContext } from '@instar/simulator-runtime'
 import { createTestObject } from '@instar/simulator-runtime/testing'
 import * as z from 'zod'

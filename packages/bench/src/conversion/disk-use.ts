@@ -1,6 +1,6 @@
 import { lstatSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { errorCodeOf } from '@instar/core'
+import { errorCodeOf } from '@instar/formats'
 
 /**
  * Returns the disk space of all files below a folder. A file with several hard links counts once. Files may disappear meanwhile.

@@ -1,7 +1,7 @@
 import { copyFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as wait } from 'node:timers/promises'
-import { createTemporaryFolder, type LocalNetwork, type LocalPeer, type PeerStatus } from '@instar/local-network'
+import { createTemporaryFolder, type LocalNetwork, type LocalPeer, type PeerStatus } from '@instar/cli/testing'
 import type { StubOf } from '@instar/simulator-runtime'
 import { fixturePath } from '../fixture.js'
 import { newNotesContract, oldNotesContract } from '../fixtures/notes.js'

@@ -1,6 +1,6 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { createTemporaryFolder } from '@instar/local-network'
+import { createTemporaryFolder } from '@instar/cli/testing'
 import { createTestObject, type TestObject } from '@instar/simulator-runtime/testing'
 import renamed from '../fixtures/notes-renamed.js'
 import notes from '../fixtures/notes.js'

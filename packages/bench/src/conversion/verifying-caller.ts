@@ -1,6 +1,6 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import type { StubOf } from '@instar/simulator-runtime'
 import { createNote, type oldNotesContract } from '../fixtures/notes.js'
 

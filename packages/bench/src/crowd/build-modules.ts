@@ -4,7 +4,7 @@
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Announcement, AnnouncementContent } from '@instar/core'
+import type { Announcement, AnnouncementContent } from '@instar/formats'
 import type { Libp2p, PrivateKey, Stream } from '@libp2p/interface'
 import { importFromClone } from '../other-build.js'
 

@@ -1,6 +1,6 @@
 import { createPrivateKey, randomBytes, sign } from 'node:crypto'
-import { invariant, parseTicket } from '@instar/core'
-import { createCertificateFromInvitation } from '@instar/signer'
+import { invariant, parseTicket } from '@instar/formats'
+import { createCertificateFromInvitation } from '@instar/signer/internal'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
 import type { InstarInternalModules, SigningKey } from './build-modules.js'

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { invariant, type Announcement, type AnnouncementContent } from '@instar/core'
+import { invariant, type Announcement, type AnnouncementContent } from '@instar/formats'
 import type { PrivateKey } from '@libp2p/interface'
 import type { InstarInternalModules } from './build-modules.js'
 import { toCachedSigningKey, type MemberCredentials } from './credentials.js'

@@ -14,7 +14,7 @@ import {
   type AnnouncementContent,
   type Phase,
   type VersionRef
-} from '@instar/core'
+} from '@instar/formats'
 import type { EmulatedMember, EmulatedMemberCrowd, PublishedAnnouncement } from './crowd.js'
 
 export interface EmulatedRollOutInit {

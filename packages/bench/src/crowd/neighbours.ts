@@ -2,7 +2,8 @@
 // (exchanges of announcements) and roll calls (searches for live members). Three neighbours send each announcement, as a gossip mesh does.
 // A fourth only listens, and so sees which announcements the peer has accepted.
 
-import { invariant, isNewerAnnouncement, type Announcement } from '@instar/core'
+import { isNewerAnnouncement } from '@instar/core'
+import { invariant, type Announcement } from '@instar/formats'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { Connection, Stream } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'

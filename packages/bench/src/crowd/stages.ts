@@ -1,5 +1,5 @@
 import { setTimeout as wait } from 'node:timers/promises'
-import type { AnnouncementContent } from '@instar/core'
+import type { AnnouncementContent } from '@instar/formats'
 import { median } from '../measurement/statistics.js'
 import { readExitedChildrenCpuMs } from '../processes/usage.js'
 import { WorkerProcess } from '../processes/worker.js'

@@ -1,6 +1,6 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import { compareWithBaselines } from '../measurement/measurement.js'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { labelAsOtherBuild, loadBuildsToCompare } from '../other-build.js'

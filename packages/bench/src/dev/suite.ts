@@ -7,7 +7,7 @@ import {
   DevProcess,
   runInstar,
   type LocalNetwork
-} from '@instar/local-network'
+} from '@instar/cli/testing'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { compareWithBaselines } from '../measurement/measurement.js'
 import type { BenchmarkSuite } from '../suite.js'

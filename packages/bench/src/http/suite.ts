@@ -1,6 +1,6 @@
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { createLocalNetwork, createTemporaryFolder, type LocalNetwork } from '@instar/local-network'
+import { createLocalNetwork, createTemporaryFolder, type LocalNetwork } from '@instar/cli/testing'
 import { fixturePath } from '../fixture.js'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { workloadMetricUnits } from '../measurement/load.js'

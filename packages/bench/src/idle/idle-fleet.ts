@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process'
 import { setTimeout as wait } from 'node:timers/promises'
-import { invariant } from '@instar/core'
-import type { LocalNetwork, LocalPeer } from '@instar/local-network'
+import { invariant } from '@instar/formats'
+import type { LocalNetwork, LocalPeer } from '@instar/cli/testing'
 import { loadInstarBuild } from '../other-build.js'
 import type { BenchmarkSuiteContext } from '../suite.js'
 

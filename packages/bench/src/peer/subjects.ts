@@ -2,7 +2,7 @@ import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import type { LocalPeer } from '@instar/local-network'
+import type { LocalPeer } from '@instar/cli/testing'
 import type { InstarBuild } from '../other-build.js'
 import { readExitedChildrenCpuMs, readProcessTreeCpuMs, readProcessTreeMemoryMB } from '../processes/usage.js'
 

@@ -1,4 +1,4 @@
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import type { WorkerResponse } from './worker.js'
 
 /** Handles the requests of the parent process, and exits when the parent exits. This runs in a process that `WorkerProcess` has started. */

@@ -1,5 +1,5 @@
-import { encodeTicket, parseTicket } from '@instar/core'
-import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { encodeTicket, parseTicket } from '@instar/formats'
+import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import { fixturePath } from '../fixture.js'
 
 /**

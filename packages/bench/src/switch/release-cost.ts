@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process'
 import { rmSync, statfsSync } from 'node:fs'
 import { join } from 'node:path'
-import { createTemporaryFolder, resolveTemporaryRoot } from '@instar/local-network'
+import { createTemporaryFolder, resolveTemporaryRoot } from '@instar/cli/testing'
 import { fixturePath } from '../fixture.js'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { compareWithBaselines } from '../measurement/measurement.js'

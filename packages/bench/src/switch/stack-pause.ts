@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { createTemporaryFolder } from '@instar/local-network'
+import { createTemporaryFolder } from '@instar/cli/testing'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { compareWithBaselines } from '../measurement/measurement.js'
 import { labelAsOtherBuild, loadBuildsToCompare, type InstarBuild } from '../other-build.js'

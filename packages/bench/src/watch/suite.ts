@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connect } from '@instar/client'
-import { createLocalNetwork } from '@instar/local-network'
+import { createLocalNetwork } from '@instar/cli/testing'
 import { fixturePath } from '../fixture.js'
 import { benchRoomsContract } from '../fixtures/rooms.js'
 import { measureSelectedCases } from '../measurement/cases.js'

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { linkSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { createTemporaryFolder } from '@instar/local-network'
+import { createTemporaryFolder } from '@instar/cli/testing'
 import { expect, onTestFinished, test } from 'vitest'
 import { measureFolderBytes } from '../../src/conversion/disk-use.js'
 

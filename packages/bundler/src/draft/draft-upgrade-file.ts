@@ -1,6 +1,6 @@
 import { readFile, rm } from 'node:fs/promises'
 import { basename, dirname, join, parse } from 'node:path'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import { createTemporaryFolder } from '@instar/disk'
 import { draftGapName } from '@instar/simulator-runtime/derive'
 import type { BuiltBundle } from '../build-bundle.js'

@@ -1,6 +1,6 @@
 // Tests the author's converters on single values. A peer rejects the same conversions, but these tests also report which converter is at fault.
 
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import { findPathOfLostArrayItem, formatFirstIssue } from '@instar/simulator-runtime/internal'
 import type { ArgumentList } from '../arguments/nested-values.js'
 import { createViolationError, ViolationError } from '../violation.js'

@@ -1,7 +1,7 @@
 // Converts states in memory as a peer does. The upgrade's own transform and reverse transform compute the result. Before they convert an
 // entry, this file runs the author's converters on it, because a finding must say which converter is at fault, and for which value.
 
-import { isDeclaredLoss, messageOf } from '@instar/core'
+import { isDeclaredLoss, messageOf } from '@instar/formats'
 import {
   compileCollections,
   encodeStoredValue,

@@ -1,4 +1,4 @@
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import { isCallError, isDeliberateFailure } from '@instar/simulator-runtime/internal'
 import type { CheckViolation } from '../violation.js'
 import type { TranslatedCall } from '../reference/equivalent-calls.js'

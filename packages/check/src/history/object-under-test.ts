@@ -1,4 +1,4 @@
-import { InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf } from '@instar/formats'
 import type { SimulationObjectFailure } from '@instar/simulator-runtime/internal'
 import { createTestObject, TestBrowser, type TestObject } from '@instar/simulator-runtime/testing'
 import { createViolationError } from '../violation.js'

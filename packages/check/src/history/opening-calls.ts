@@ -8,7 +8,7 @@
 // calls. It runs this search only once. If the outcome of the call changes, the class has recognised the value. Such an argument is called
 // a *slot* for that value.
 
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import { createContractStub, createSeededRandom } from '@instar/simulator-runtime/internal'
 import { TestBrowser } from '@instar/simulator-runtime/testing'
 import pLimit from 'p-limit'

@@ -1,4 +1,4 @@
-import { canExtendSimulationChain, type SimulationModel } from '@instar/core'
+import { canExtendSimulationChain, type SimulationModel } from '@instar/formats'
 import { computeContractRevisions } from '@instar/simulator-runtime/internal'
 import type { ArgumentsPredicate } from '../arguments/nested-values.js'
 import type { Random } from '../random.js'

@@ -1,4 +1,4 @@
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import type { ReadEntry } from '@instar/simulator-runtime'
 import {
   ConvertingDatabase,

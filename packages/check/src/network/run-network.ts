@@ -1,5 +1,5 @@
 import { rm } from 'node:fs/promises'
-import { CallError, isImplementationError, messageOf, type CallErrorCode } from '@instar/core'
+import { CallError, isImplementationError, messageOf, type CallErrorCode } from '@instar/formats'
 import type { Contract, StubOf } from '@instar/simulator-runtime'
 import {
   areSameContracts,

@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import type { Contract, Method, ObjectContext } from '@instar/simulator-runtime'
 import {

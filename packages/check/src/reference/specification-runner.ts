@@ -1,4 +1,4 @@
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import type { CollectionTypes } from '@instar/simulator-runtime/internal'
 import { createViolationError } from '../violation.js'
 import { areEqualValues, formatValueDifference, formatValueShort } from '../plain-values.js'

@@ -1,4 +1,4 @@
-import { isDeclaredLoss } from '@instar/core'
+import { isDeclaredLoss } from '@instar/formats'
 import { encodeStoredValue, type ByteKey, type CollectionTypes } from '@instar/simulator-runtime/internal'
 import { isPlainObject } from '../arguments/nested-values.js'
 import { decodeStoredValue, formatEntryKey, toDataName, type StoredEntries } from '../reference/memory-state.js'

@@ -1,7 +1,7 @@
 import { mkdir } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import { forkConfined, listModuleLookupPaths } from '@instar/sandbox/confinement'
 import { resolveRealPath } from '@instar/simulator-runtime/internal'
 import {

@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import { describeFailureOfConfinedCode, lockDown } from '@instar/sandbox/confinement'
 import { isUnawaitedCallError } from '@instar/simulator-runtime/internal'
 import { InProcessHistoryChecker, type HistoryChecker } from '../history-checker.js'

@@ -1,5 +1,6 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
+import { noServiceClassName } from '@instar/core'
 import {
   appendVersion,
   type ClassUpgrade,
@@ -9,12 +10,11 @@ import {
   InstarError,
   joinReleaseNotes,
   listProcessBundles,
-  noServiceClassName,
   omitUndefined,
   type SourceCommit,
   type Token,
   withMinimumInstarVersion
-} from '@instar/core'
+} from '@instar/formats'
 import { createFirstPeerIdentity, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
 import {
   assertCalledContractsAreServed,
@@ -24,7 +24,7 @@ import {
   hashContract,
   type BuiltClass
 } from '@instar/planner'
-import type { NewKeyProtection } from '@instar/signer'
+import type { NewKeyProtection } from '@instar/signer/internal'
 import { admissionLedgerFile, signAndRecordCertificate } from '../trust/keystore.js'
 import { assertNoSecrets } from './build-program.js'
 import { diffManifests, type ProgramFileChanges } from './file-changes.js'
@@ -104,7 +104,7 @@ export function buildGenesis(init: GenesisInit): BuiltGenesis {
     files: classes.flatMap(listProgramFiles),
     hints: classes.flatMap(each => each.hints),
     async write(dataDirectory, keysDirectory, protection) {
-      const { createKeystore, createNetwork, openAdmissionLedger } = await import('@instar/signer')
+      const { createKeystore, createNetwork, openAdmissionLedger } = await import('@instar/signer/internal')
       const { withReleaseFolder } = await import('@instar/bundler')
       // Create the data directory before the keys. Keys are never overwritten, so a failure after writing them would make a retry
       // impossible.

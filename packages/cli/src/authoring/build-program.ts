@@ -10,7 +10,7 @@ import {
   listProgramProcesses,
   sandboxReleasePath,
   type Program
-} from '@instar/core'
+} from '@instar/formats'
 import { claimFileName } from '@instar/driver/files'
 import type { BuiltProgram } from '@instar/planner'
 import { collectMigrationStepFiles } from './step-files.js'

@@ -1,7 +1,7 @@
 import { resolve } from 'node:path'
 import type { BuiltBundle } from '@instar/bundler'
+import type { AvailabilityGroup } from '@instar/core'
 import {
-  type AvailabilityGroup,
   flattenStrategy,
   formatDuration,
   InstarError,
@@ -9,7 +9,7 @@ import {
   type Schedule,
   type SimpleStrategy,
   type Strategy
-} from '@instar/core'
+} from '@instar/formats'
 import { ScheduleSandbox } from '@instar/node/schedule'
 import type { BuiltSchedule } from '@instar/planner'
 import type { Io } from '../io.js'

@@ -10,7 +10,7 @@ import {
   stripFullStop,
   versionEntryOf,
   withMinimumInstarVersion
-} from '@instar/core'
+} from '@instar/formats'
 import type { Io } from '../io.js'
 import type { UpgradeOptions } from '../options/upgrade.js'
 import { buildSchedule, validateScheduleFeasibility } from './build-schedule.js'
@@ -28,7 +28,7 @@ export async function buildInstarUpdate(
   options: UpgradeOptions & { readonly title?: string },
   io: Io
 ): Promise<ProposedUpgrade> {
-  const { effectiveAdmissionRules, buildNextDescriptorHeader, createProposal } = await import('@instar/signer')
+  const { effectiveAdmissionRules, buildNextDescriptorHeader, createProposal } = await import('@instar/signer/internal')
   const archives: InstarArchive[] = []
   for (const path of paths) archives.push(await loadArchive(resolve(io.cwd, path)))
   const release = archives[0]?.release ?? ''

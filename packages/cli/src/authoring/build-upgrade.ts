@@ -12,7 +12,7 @@ import {
   listProcessBundles,
   type Program,
   totalBundleBytes
-} from '@instar/core'
+} from '@instar/formats'
 import type { ImageBuildContext } from '@instar/images'
 import {
   draftRelease,
@@ -24,7 +24,7 @@ import {
   type SourceVersionOptions,
   listSchedulingFunctionRefs
 } from '@instar/planner'
-import type { Proposal } from '@instar/signer'
+import type { Proposal } from '@instar/signer/internal'
 import { maybeFetchBundle } from '../control/bundle-copies.js'
 import { withControlClient } from '../control/connect.js'
 import { writeAtomically } from '../files.js'
@@ -67,7 +67,7 @@ export interface ProposedUpgrade extends ReleaseDraft {
  * @throws InstarError BadInput
  */
 export async function createProposalFromDraft(draft: ReleaseDraft, trust: VerifiedTrust): Promise<ProposedUpgrade> {
-  const { effectiveAdmissionRules, createProposal } = await import('@instar/signer')
+  const { effectiveAdmissionRules, createProposal } = await import('@instar/signer/internal')
   const { descriptor, log, bundles } = draft
   const [trusted, nowMs] = [trust.trusted.state, Date.parse(descriptor.createdAt)]
   const classes = [...classesAtVersion(log, descriptor.version).keys()]

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { extname, join, resolve } from 'node:path'
-import { maybeParseJson, type Descriptor } from '@instar/core'
+import { maybeParseJson, type Descriptor } from '@instar/formats'
 import { writeAtomically } from '../files.js'
 import { defaultProposalFolder } from '../options/upgrade.js'
 

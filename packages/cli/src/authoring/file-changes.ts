@@ -15,9 +15,9 @@ import {
   type BundleManifest,
   type Descriptor,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import { bundleFolderOf } from '@instar/node/control'
-import type { Proposal } from '@instar/signer'
+import type { Proposal } from '@instar/signer/internal'
 import { maybeFetchBundle } from '../control/bundle-copies.js'
 import { withControlClient } from '../control/connect.js'
 import type { CommandOutput, Io } from '../io.js'

@@ -1,6 +1,6 @@
 // The planner predicts what an upgrade will do. This file gives it a sandbox for scheduling functions, and formats the prediction.
 
-import { formatDuration, formatShortPeerIds, formatSize, shortenPeerId, type CodeRef } from '@instar/core'
+import { formatDuration, formatShortPeerIds, formatSize, shortenPeerId, type CodeRef } from '@instar/formats'
 import {
   predictUpgrade,
   type ChannelUpgradePath,
@@ -8,7 +8,7 @@ import {
   type UpgradePlan,
   type UpgradePlanInit
 } from '@instar/planner'
-import type { TrustState, UpgradeChange } from '@instar/signer'
+import type { TrustState, UpgradeChange } from '@instar/signer/internal'
 import type { CommandOutput } from '../io.js'
 import type { OutputLines } from '../output/lines.js'
 import { formatVersionRange, peerRowsMax } from '../output/status-text.js'
@@ -33,7 +33,7 @@ export async function planUpgrade(
   change: UpgradeChange,
   { trusted, codeOf, ...basis }: PlanBasis
 ): Promise<UpgradePlan> {
-  const { effectiveAdmissionRules } = await import('@instar/signer')
+  const { effectiveAdmissionRules } = await import('@instar/signer/internal')
   return predictUpgrade(change, {
     ...basis,
     groups: [...effectiveAdmissionRules(trusted).groups.values()],

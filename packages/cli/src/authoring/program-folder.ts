@@ -1,5 +1,5 @@
 import type { BuiltBundle } from '@instar/bundler'
-import { InstarError, omitUndefined, type Program, seemsToUseNoPort, validateProgram } from '@instar/core'
+import { InstarError, omitUndefined, type Program, seemsToUseNoPort, validateProgram } from '@instar/formats'
 import { isInsideFolder, resolveRealPath } from '@instar/node/control'
 import { generatedProgramClassName, type BuiltClass, type BuiltProgram } from '@instar/planner'
 import type { ProgramCliSettings } from '../options/program.js'

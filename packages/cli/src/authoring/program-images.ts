@@ -1,7 +1,7 @@
 import { rmSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import type { ProgramFiles } from '@instar/bundler'
-import { InstarError, listFolderVolumes, omitUndefined, type Program } from '@instar/core'
+import { InstarError, listFolderVolumes, omitUndefined, type Program } from '@instar/formats'
 import type { AuthorImageOptions, ImageBuildContext } from '@instar/images'
 import { createTemporaryFolder } from '@instar/node/control'
 import type { BuiltProgram } from '@instar/planner'

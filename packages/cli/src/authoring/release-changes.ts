@@ -8,7 +8,7 @@ import {
   sourceVersionOf,
   upgradeSharesState,
   type ClassUpgrade
-} from '@instar/core'
+} from '@instar/formats'
 import type { ContractDiffLine } from '@instar/simulator-runtime/derive'
 import {
   generatedProgramClassName,

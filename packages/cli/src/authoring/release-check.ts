@@ -14,7 +14,7 @@ import {
   sourceVersionOf,
   upgradeSharesState,
   type ClassUpgrade
-} from '@instar/core'
+} from '@instar/formats'
 import { createTemporaryFolder } from '@instar/node/control'
 import { maybeLoadPublishedClass, type BuiltClass, type PlannerContext, type ReleaseDraft } from '@instar/planner'
 import { CommandRefusedError } from '../exit-code.js'

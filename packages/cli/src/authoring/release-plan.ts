@@ -15,9 +15,9 @@ import {
   type ClassUpgrade,
   type Descriptor,
   type Schedule
-} from '@instar/core'
+} from '@instar/formats'
 import type { UpgradePlan } from '@instar/planner'
-import type { Proposal } from '@instar/signer'
+import type { Proposal } from '@instar/signer/internal'
 import type { CommandOutput } from '../io.js'
 import type { OutputLines } from '../output/lines.js'
 import { formatRollOutPlan, formatUpgradePaths } from './plan-upgrade.js'
@@ -83,7 +83,7 @@ function indent(lines: OutputLines): OutputLines {
 const notableStateBytes = 100 * 1024 ** 2
 
 async function formatRollOut(descriptor: Descriptor, plan: UpgradePlan, output: CommandOutput): Promise<OutputLines> {
-  const { describeStrategy } = await import('@instar/signer')
+  const { describeStrategy } = await import('@instar/signer/internal')
   const { update, paths, furtherRollOuts = [], requirements, blockers, stateBytes = 0 } = plan
   // In a revert, the peers may all roll back instead of upgrading. Then no waves and no trials follow.
   const hasUpgrades = descriptor.reverts === undefined || plan.peers.some(each => each.will === 'upgrade')

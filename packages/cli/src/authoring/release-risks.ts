@@ -14,7 +14,7 @@ import {
   type ClassUpgrade,
   type Descriptor,
   type Program
-} from '@instar/core'
+} from '@instar/formats'
 import type { UpgradePlan } from '@instar/planner'
 
 /**

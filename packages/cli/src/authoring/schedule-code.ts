@@ -1,8 +1,8 @@
 import { existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import type { CodeRef, Descriptor } from '@instar/core'
+import type { CodeRef, Descriptor } from '@instar/formats'
 import { listSchedulingFunctionRefs } from '@instar/planner'
-import type { Proposal } from '@instar/signer'
+import type { Proposal } from '@instar/signer/internal'
 import { readBundleWithExpectedId } from './upload-bundles.js'
 
 /**

@@ -7,7 +7,7 @@ import {
   type Phase,
   type RemotePeerAttributes,
   type ScheduleInputs
-} from '@instar/core'
+} from '@instar/formats'
 import type { UpgradeStanding } from '@instar/scheduler'
 
 /** A test scenario for a scheduling function: the time, the local peer and the other peers. */

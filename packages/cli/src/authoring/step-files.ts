@@ -18,7 +18,7 @@ import {
   type MigrationSteps,
   type Program,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import { findLastServiceVersionUpTo, type BuiltProgram } from '@instar/planner'
 import { bundleFolderOf } from '@instar/node/control'
 import { findManifestWithExpectedId } from './file-changes.js'

@@ -1,6 +1,7 @@
 import { closeSync, existsSync, openSync, readSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Bundle, ProgramFiles } from '@instar/bundler'
+import { listPublishedUpdates } from '@instar/core'
 import {
   bundleChunkBytes,
   classesAtVersion,
@@ -8,7 +9,6 @@ import {
   findBundleInEarlierRelease,
   InstarError,
   listProcessBundles,
-  listPublishedUpdates,
   listVersionBundles,
   messageOf,
   sourceVersionOf,
@@ -16,7 +16,7 @@ import {
   type Descriptor,
   type ManifestFile,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { ControlClient } from '../control/control-client.js'
 
 /**

@@ -12,7 +12,7 @@ import {
   type CodeRef,
   type Descriptor,
   type ProcessBundle
-} from '@instar/core'
+} from '@instar/formats'
 import { listSchedulingFunctionRefs } from '@instar/planner'
 import type { ImageBuildContext } from '@instar/images'
 import { bundleFolderOf } from '@instar/node/control'

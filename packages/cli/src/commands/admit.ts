@@ -1,4 +1,5 @@
-import { classesAtVersion, InstarError, noServiceClassName, omitUndefined } from '@instar/core'
+import { noServiceClassName } from '@instar/core'
+import { classesAtVersion, InstarError, omitUndefined } from '@instar/formats'
 import { Option } from 'commander'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'

@@ -1,16 +1,16 @@
 import { once } from 'node:events'
 import { resolve } from 'node:path'
 import { inspect } from 'node:util'
+import { noServiceClassName } from '@instar/core'
 import {
   formatDuration,
   InstarError,
   isLaterRelease,
   maybeParseJson,
-  noServiceClassName,
   omitUndefined,
   shortenPeerId,
   type Json
-} from '@instar/core'
+} from '@instar/formats'
 import {
   toJsonText,
   type ContractRequest,

@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import { configNamePattern, type ConfigChange, type ConfigReport } from '@instar/node/control'
 import { Option } from 'commander'
 import type { CliCommand } from '../command.js'

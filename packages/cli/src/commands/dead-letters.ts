@@ -1,4 +1,4 @@
-import { formatCount, InstarError } from '@instar/core'
+import { formatCount, InstarError } from '@instar/formats'
 import type { DeadLetterRetryResponse, DeadLetterSelector, DeadLetterSummary } from '@instar/node/control'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'

@@ -1,6 +1,6 @@
 import { createInterface } from 'node:readline'
 import { PassThrough, type Writable } from 'node:stream'
-import { InstarError, invariant } from '@instar/core'
+import { InstarError, invariant } from '@instar/formats'
 import type { ExecOutput } from '@instar/node/control'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'

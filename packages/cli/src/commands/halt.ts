@@ -1,4 +1,4 @@
-import { InstarError, isSwitchingOrOnTrial } from '@instar/core'
+import { InstarError, isSwitchingOrOnTrial } from '@instar/formats'
 import type { HoldTarget, PeerStatus } from '@instar/node/control'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'

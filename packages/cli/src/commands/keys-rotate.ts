@@ -1,6 +1,13 @@
 import { resolve } from 'node:path'
-import { InstarError, omitUndefined } from '@instar/core'
-import type { ExportedKey, MetadataRole, Proposal, ProposalInit, RoleKeyChange, TrustState } from '@instar/signer'
+import { InstarError, omitUndefined } from '@instar/formats'
+import type {
+  ExportedKey,
+  MetadataRole,
+  Proposal,
+  ProposalInit,
+  RoleKeyChange,
+  TrustState
+} from '@instar/signer/internal'
 import { InvalidArgumentError } from 'commander'
 import { readInputFile } from '../files.js'
 import type { CliCommand } from '../command.js'
@@ -43,7 +50,7 @@ export function addKeysRotateCommand(keys: CliCommand): void {
 }
 
 async function proposeKeyRotation(init: ProposalInit, options: Options, io: Io): Promise<Proposal> {
-  const { createProposal } = await import('@instar/signer')
+  const { createProposal } = await import('@instar/signer/internal')
   const changes = await collectRoleChanges(options, init.trusted, io)
   const roles = Object.keys(changes) as MetadataRole[]
   const delegated = roles.filter(role => role === 'halt' || role === 'admission')
@@ -63,7 +70,7 @@ export type KeyRoleChanges = Readonly<Partial<Record<MetadataRole, RoleKeyChange
 
 /** Returns the keys to add and remove, and the new threshold, for each role that changes. @throws InstarError BadInput */
 async function collectRoleChanges(options: Options, trusted: TrustState, io: Io): Promise<KeyRoleChanges> {
-  const { authorizedKeyIds, metadataRoles } = await import('@instar/signer')
+  const { authorizedKeyIds, metadataRoles } = await import('@instar/signer/internal')
   const added = (await Promise.all((options.add ?? []).map(file => readExportedKeys(resolve(io.cwd, file))))).flat()
   const roles = options.role === undefined ? metadataRoles : [options.role]
   const other = options.threshold?.find(each => !roles.includes(each.role))?.role
@@ -100,7 +107,7 @@ function resolveKeyIdPrefix(digits: string, all: ReadonlySet<string>): string {
 
 /** Reads the output of `instar keys export`, which has one key per line. */
 async function readExportedKeys(path: string): Promise<readonly ExportedKey[]> {
-  const { parseExportedKey } = await import('@instar/signer')
+  const { parseExportedKey } = await import('@instar/signer/internal')
   const text = (await readInputFile(path)).toString()
   const lines = text.split('\n').filter(line => line.trim() !== '')
   if (lines.length === 0) throw new InstarError('BadInput', `${path} contains no key.`)

@@ -1,6 +1,6 @@
 import { resolve } from 'node:path'
-import { formatCount, InstarError } from '@instar/core'
-import type { KeyPair, KeyProtection, MetadataRole, NewKey, PublicKey, SignatureScheme } from '@instar/signer'
+import { formatCount, InstarError } from '@instar/formats'
+import type { KeyPair, KeyProtection, MetadataRole, NewKey, PublicKey, SignatureScheme } from '@instar/signer/internal'
 import { readInputFile } from '../files.js'
 import type { CliCommand } from '../command.js'
 import type { Io } from '../io.js'
@@ -59,7 +59,7 @@ function addKeysCreate(keys: CliCommand): void {
         io.result(record, () => `Would create ${formatCount(options.role.length, 'key')} in ${options.keys}.`)
         return
       }
-      const { addKeysToKeystore, createKeyPair } = await import('@instar/signer')
+      const { addKeysToKeystore, createKeyPair } = await import('@instar/signer/internal')
       const protection = await resolveNewKeyProtection(options, io)
       const made = options.role.map(role => ({ role, pair: createKeyPair(options.scheme) }))
       const files = await addKeysToKeystore(directory, made, protection)
@@ -89,7 +89,7 @@ function addKeysList(keys: CliCommand): void {
     .withoutGlobals('--data', '--timeout')
     .examples('instar keys list --keys ./keys')
     .run(async (io, options: JsonOptions & { keys: string }) => {
-      const { loadKeystore } = await import('@instar/signer')
+      const { loadKeystore } = await import('@instar/signer/internal')
       const keystore = await loadKeystore(resolve(io.cwd, options.keys))
       const rows = keystore.keys.map(({ role, key, protection, file }) => ({
         role,
@@ -170,7 +170,7 @@ function addKeysImport(keys: CliCommand): void {
         io.result({ dryRun: true, ...record }, () => `Would add key ${keyId.slice(0, 8)} for ${role} (${how}).`)
         return
       }
-      const { addKeysToKeystore } = await import('@instar/signer')
+      const { addKeysToKeystore } = await import('@instar/signer/internal')
       const protection = 'pair' in added ? await resolveNewKeyProtection(options, io) : 'unencrypted'
       const [kept] = await addKeysToKeystore(resolve(io.cwd, options.keys), [{ role, ...added }], protection)
       await addGitignoreToDefaultKeystore(options.keys, io)
@@ -220,7 +220,7 @@ function addKeysExport(keys: CliCommand): void {
     .withoutGlobals('--data', '--timeout')
     .examples('instar keys export --keys ./keys --role targets > alice.json', 'instar keys export 3fa9c1 --keys ./keys')
     .run(async (io, digits: string | undefined, options: ExportOptions) => {
-      const { encodeExportedKey, loadKeystore } = await import('@instar/signer')
+      const { encodeExportedKey, loadKeystore } = await import('@instar/signer/internal')
       const { keys: all, directory } = await loadKeystore(resolve(io.cwd, options.keys))
       const chosen = all
         .filter(({ role }) => options.role === undefined || role === options.role)
@@ -245,7 +245,7 @@ export interface KeyMaterial {
  * @throws InstarError BadInput for any other content, KeyUnsafe if other users can read the private key, KeyLocked for a wrong passphrase
  */
 async function readKeyMaterial(path: string, options: ImportOptions, io: Io): Promise<KeyMaterial> {
-  const { assertOwnerOnlyAccess, importPublicKey, parseExportedKey } = await import('@instar/signer')
+  const { assertOwnerOnlyAccess, importPublicKey, parseExportedKey } = await import('@instar/signer/internal')
   const text = (await readInputFile(path)).toString()
   if (text.trimStart().startsWith('{')) return parseExportedKey(text)
   if (!/-----BEGIN [A-Z0-9 ]*PRIVATE KEY-----/.test(text)) {
@@ -261,7 +261,7 @@ async function readKeyMaterial(path: string, options: ImportOptions, io: Io): Pr
 }
 
 async function importPrivateKey(path: string, pem: string, options: ImportOptions, io: Io): Promise<KeyPair> {
-  const { importKeyPair } = await import('@instar/signer')
+  const { importKeyPair } = await import('@instar/signer/internal')
   const isEncrypted = /-----BEGIN ENCRYPTED |^Proc-Type: 4,ENCRYPTED/m.test(pem)
   const passphrase = isEncrypted ? await readOldPassphrase(path, options, io) : undefined
   try {
@@ -276,7 +276,7 @@ async function importPrivateKey(path: string, pem: string, options: ImportOption
 
 async function readOldPassphrase(path: string, { oldPassphraseFile }: ImportOptions, io: Io): Promise<string> {
   if (oldPassphraseFile !== undefined) {
-    const { readPassphraseFile } = await import('@instar/signer')
+    const { readPassphraseFile } = await import('@instar/signer/internal')
     return readPassphraseFile(resolve(io.cwd, oldPassphraseFile))
   }
   if (io.canAsk) return io.askSecret(`Passphrase of ${path}: `)

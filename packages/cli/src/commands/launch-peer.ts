@@ -2,7 +2,8 @@
 // network. A delivered release is used only to run the peer, and never for other commands.
 
 import { fileURLToPath } from 'node:url'
-import { errorCodeOf, hasService, InstarError, omitUndefined } from '@instar/core'
+import { hasService } from '@instar/core'
+import { errorCodeOf, InstarError, omitUndefined } from '@instar/formats'
 import type { Peer, PeerOptions } from '@instar/node'
 import {
   assertNotRootInUserDirectory,

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { formatCount, ignoreErrorCode, InstarError, maybeParseJson } from '@instar/core'
+import { formatCount, ignoreErrorCode, InstarError, maybeParseJson } from '@instar/formats'
 import { checkPeerAuditLog, loadAuditLogTail } from '@instar/node/control'
 import { createIntegerRangeParser, parseDuration } from '../options/values.js'
 import type { CliCommand } from '../command.js'

@@ -1,6 +1,13 @@
-import { formatShortPeerIds, hasService, InstarError, omitUndefined, reportsFailure, shortenPeerId } from '@instar/core'
+import { hasService } from '@instar/core'
+import { formatShortPeerIds, InstarError, omitUndefined, reportsFailure, shortenPeerId } from '@instar/formats'
 import type { PeerStatus, WhyReport } from '@instar/node/control'
-import type { AdmissionChange, AdmissionMetadata, GroupConfiguration, PeerExclusion, TrustState } from '@instar/signer'
+import type {
+  AdmissionChange,
+  AdmissionMetadata,
+  GroupConfiguration,
+  PeerExclusion,
+  TrustState
+} from '@instar/signer/internal'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
 import type { CommandOutput, Io } from '../io.js'
@@ -64,7 +71,7 @@ function addRevoke(member: CliCommand): void {
         await publishAdmissionChange(trusted => buildPageRemoval(given, trusted, io), options, io)
         return
       }
-      const { effectiveAdmissionRules, latestAdmissionRules } = await import('@instar/signer')
+      const { effectiveAdmissionRules, latestAdmissionRules } = await import('@instar/signer/internal')
       const { status, names } = await withControlClient(options, io, async client => {
         const status = await withCompleteExclusionList(await client.wholeStatus(), client)
         const names = [...given]
@@ -226,7 +233,7 @@ async function buildPageRemoval(
   output: CommandOutput
 ): Promise<AdmissionChange> {
   const { latestAdmissionRules, admissionRulesWithReceivedPages, missingAdmissionPages } =
-    await import('@instar/signer')
+    await import('@instar/signer/internal')
   const other = forgetPages.find(hash => !missingAdmissionPages(trusted).includes(hash))
   if (other !== undefined)
     throw new InstarError(
@@ -348,7 +355,7 @@ async function buildNextGroup(
   { add = [], remove = [], limit }: GroupOptions,
   trusted: TrustState
 ): Promise<GroupConfiguration> {
-  const { effectiveAdmissionRules, buildNextGroupConfiguration } = await import('@instar/signer')
+  const { effectiveAdmissionRules, buildNextGroupConfiguration } = await import('@instar/signer/internal')
   const known = effectiveAdmissionRules(trusted).groups.get(group)
   const notMember = remove.find(each => known?.members.includes(each) !== true)
   if (notMember !== undefined) throw new InstarError('BadInput', `${notMember} is not in group ${group}.`)

@@ -1,14 +1,14 @@
 import { readdir, rm, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
+import { noServiceClassName } from '@instar/core'
 import {
   describeSourceCommit,
   formatNameList,
   InstarError,
   listFolderVolumes,
   type SourceCommit,
-  noServiceClassName,
   omitUndefined
-} from '@instar/core'
+} from '@instar/formats'
 import type { ImageBuildContext } from '@instar/images'
 import { dataPaths, pathExists } from '@instar/node/control'
 import { buildClass } from '../authoring/build-class.js'

@@ -1,5 +1,5 @@
-import { InstarError, omitUndefined, sha256Hex } from '@instar/core'
-import type { TrustState } from '@instar/signer'
+import { InstarError, omitUndefined, sha256Hex } from '@instar/formats'
+import type { TrustState } from '@instar/signer/internal'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
 import type { PeerCommandOptions } from '../options/global.js'
@@ -130,7 +130,7 @@ function addNetworkResolve(network: CliCommand): void {
     .argument('<keep>', 'the hash (at least 8 digits) of the upgrade to keep, or "none" to reject both upgrades')
     .examples('instar network resolve 4 9f31aa20', 'instar network resolve 4 none -o decision.json')
     .run(async (io, version: number, keep: string, options: ProposalOptions) => {
-      const { createProposal } = await import('@instar/signer')
+      const { createProposal } = await import('@instar/signer/internal')
       const make: ProposalFactory = async init => {
         const decisions = [{ version, keep: resolveDescriptorPrefix(keep, version, init.trusted) }]
         return createProposal('root', { roles: {}, decisions }, init)

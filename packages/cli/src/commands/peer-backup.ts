@@ -1,14 +1,8 @@
 import { existsSync } from 'node:fs'
 import { access, constants, lstat, open, stat, type FileHandle } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import {
-  firstStartWaitReason,
-  formatDuration,
-  formatSize,
-  ignoreMissingFile,
-  InstarError,
-  useAndClose
-} from '@instar/core'
+import { firstStartWaitReason } from '@instar/core'
+import { formatDuration, formatSize, ignoreMissingFile, InstarError, useAndClose } from '@instar/formats'
 import { dataPaths } from '@instar/node/control'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'

@@ -1,13 +1,6 @@
 import { join, resolve } from 'node:path'
-import {
-  InstarError,
-  type Labels,
-  noServiceClassName,
-  omitUndefined,
-  parseTicket,
-  validateLabels,
-  type Ticket
-} from '@instar/core'
+import { noServiceClassName } from '@instar/core'
+import { InstarError, type Labels, omitUndefined, parseTicket, validateLabels, type Ticket } from '@instar/formats'
 import type { PeerOptions as NodeOptions } from '@instar/node'
 import { pathExists } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'

@@ -1,13 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import {
-  formatDuration,
-  formatSize,
-  fromStoredTestResults,
-  InstarError,
-  isLocalBlockerCode,
-  omitUndefined,
-  type RollbackTestResult
-} from '@instar/core'
+import { fromStoredTestResults, isLocalBlockerCode, type RollbackTestResult } from '@instar/core'
+import { formatDuration, formatSize, InstarError, omitUndefined } from '@instar/formats'
 import type { RehearsalReport } from '@instar/node/control'
 import type { Io } from '../io.js'
 import type { CliCommand } from '../command.js'

@@ -11,7 +11,7 @@ import {
   omitUndefined,
   toIsoTime,
   versionEntryOf
-} from '@instar/core'
+} from '@instar/formats'
 import type { ImageBuildContext } from '@instar/images'
 import type { RestorePreview } from '@instar/node'
 import type { GarbageCollectionReport, GarbageItem } from '@instar/node/control'

@@ -7,7 +7,7 @@ import {
   type MaintenanceWindow,
   omitUndefined,
   type PolicyOverrides
-} from '@instar/core'
+} from '@instar/formats'
 import type { PolicyChange, PolicyRuleName, PolicyRuleStatus } from '@instar/node/control'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'

@@ -1,7 +1,7 @@
 import { dirname, resolve } from 'node:path'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import type { UpgradePlan } from '@instar/planner'
-import type { UpgradeChange } from '@instar/signer'
+import type { UpgradeChange } from '@instar/signer/internal'
 import { describeFailedChecks } from '../authoring/check-record.js'
 import { computeProgramFileChangesFromProposal, formatProgramFileChanges } from '../authoring/file-changes.js'
 import { formatUpgradePlan, planUpgrade } from '../authoring/plan-upgrade.js'
@@ -155,7 +155,7 @@ function addProposalPublish(proposal: CliCommand): void {
 type ShowOptions = PeerCommandOptions & { readonly after?: readonly string[] }
 
 async function showProposal(file: string, options: ShowOptions, io: Io): Promise<void> {
-  const { describeProposal, hasEnoughSignatures } = await import('@instar/signer')
+  const { describeProposal, hasEnoughSignatures } = await import('@instar/signer/internal')
   const path = resolve(io.cwd, file)
   const read = (await isCertificateFileOrFolder(file, io)) ? undefined : await readProposal(path)
   const trusted = await withControlClient(options, io, client =>

@@ -7,7 +7,7 @@ import {
   revertHaltReasonPrefix,
   versionEntryOf,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import {
   describeVersionHalt,

@@ -1,4 +1,4 @@
-import { mainEndpointName } from '@instar/core'
+import { mainEndpointName } from '@instar/formats'
 import type { CliCommand } from '../command.js'
 import { addDryRunOption, type PeerCommandOptions } from '../options/global.js'
 import { listEndpoints, planEndpointBinding, planEndpointReset, planPinnedPortSetting } from '../settings/endpoints.js'

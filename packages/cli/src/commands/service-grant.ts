@@ -1,4 +1,4 @@
-import { describeGrant, formatGrantCommands } from '@instar/core'
+import { describeGrant, formatGrantCommands } from '@instar/formats'
 import type { CliCommand } from '../command.js'
 import { addDryRunOption, type PeerCommandOptions } from '../options/global.js'
 import { listGrants, planGrant, planGrantWithdrawal } from '../settings/grants.js'

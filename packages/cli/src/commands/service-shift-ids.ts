@@ -1,6 +1,6 @@
 import { realpathSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { InstarError, invariant, messageOf } from '@instar/core'
+import { InstarError, invariant, messageOf } from '@instar/formats'
 import { Argument } from 'commander'
 import { quote } from 'shlex'
 import type { CliCommand } from '../command.js'

@@ -1,4 +1,4 @@
-import { formatCount, formatDuration, InstarError } from '@instar/core'
+import { formatCount, formatDuration, InstarError } from '@instar/formats'
 import type { QueuedCallSelector, QueuedCallSummary, TimerSelector } from '@instar/node/control'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'

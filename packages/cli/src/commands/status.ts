@@ -1,13 +1,13 @@
+import { hasService } from '@instar/core'
 import {
   describeSourceCommit,
   formatCount,
-  hasService,
   InstarError,
   omitUndefined,
   reportsFailure,
   shortenPeerId,
   stripFullStop
-} from '@instar/core'
+} from '@instar/formats'
 import type { ControlEvent, NeededOldVersion, PeerStatus, RollOutPeer } from '@instar/node/control'
 import { Option } from 'commander'
 import type { CliCommand } from '../command.js'

@@ -1,4 +1,5 @@
-import { classesAtVersion, encodeTicket, finiteOrUndefined, noServiceClassName, parseTicket } from '@instar/core'
+import { noServiceClassName } from '@instar/core'
+import { classesAtVersion, encodeTicket, finiteOrUndefined, parseTicket } from '@instar/formats'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
@@ -104,7 +105,7 @@ async function printInvitation(io: Io, options: InviteOptions, jsonField: 'invit
  * @throws InstarError BadInput, KeyNotAuthorized
  */
 async function signInvitation(client: ControlClient, ticket: string, options: InviteOptions, io: Io) {
-  const { createInvitation } = await import('@instar/signer')
+  const { createInvitation } = await import('@instar/signer/internal')
   const { group = [], memberFor: memberMs = Infinity } = options
   const status = await client.wholeStatus()
   const { addresses } = parseTicket(ticket)

@@ -1,5 +1,5 @@
-import { describeTokenScope, encodeTicket, InstarError, omitUndefined, parseTicket, type Token } from '@instar/core'
-import type { TrustState } from '@instar/signer'
+import { describeTokenScope, encodeTicket, InstarError, omitUndefined, parseTicket, type Token } from '@instar/formats'
+import type { TrustState } from '@instar/signer/internal'
 import { Option } from 'commander'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
@@ -184,7 +184,7 @@ function addTokenRevoke(token: CliCommand): void {
 }
 
 async function loadTokens(trusted: TrustState): Promise<ReadonlyMap<string, Token>> {
-  return (await import('@instar/signer')).latestAdmissionRules(trusted).tokens
+  return (await import('@instar/signer/internal')).latestAdmissionRules(trusted).tokens
 }
 
 async function findToken(name: string, trusted: TrustState): Promise<Token> {

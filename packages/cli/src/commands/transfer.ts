@@ -1,5 +1,5 @@
 import { resolve } from 'node:path'
-import { formatCount, InstarError, useAndClose } from '@instar/core'
+import { formatCount, InstarError, useAndClose } from '@instar/formats'
 import { bundleStoreFolderOf } from '@instar/node/control'
 import type { MirrorImportResult, MirrorTransferPeer } from '@instar/node/mirror'
 import type { CliCommand } from '../command.js'

@@ -1,7 +1,7 @@
 import { rm } from 'node:fs/promises'
 import { relative, resolve, join } from 'node:path'
 import type { CheckGap, CheckReport, CheckUpgradeInit } from '@instar/check'
-import { InstarError, omitUndefined } from '@instar/core'
+import { InstarError, omitUndefined } from '@instar/formats'
 import { createTemporaryFolder, instarVersion } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'
 import { inspectClassBundle } from '../authoring/build-class.js'

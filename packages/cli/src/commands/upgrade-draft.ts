@@ -1,7 +1,7 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { basename, dirname, extname, join, relative, resolve } from 'node:path'
-import { classesAtVersion, formatCount, formatNameList, InstarError } from '@instar/core'
+import { classesAtVersion, formatCount, formatNameList, InstarError } from '@instar/formats'
 import { resolveRealPath } from '@instar/node/control'
 import { chooseReleaseAncestry, findSourceCommit, type BuiltClass } from '@instar/planner'
 import { quote } from 'shlex'

@@ -1,7 +1,7 @@
 import { cp, mkdir, readdir, writeFile } from 'node:fs/promises'
 import { basename, join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import { quote } from 'shlex'
 import type { CliCommand } from '../command.js'
 import { addDryRunOption, type DryRunOptions, type JsonOptions } from '../options/global.js'

@@ -1,5 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import { describeDownloadProgress, shortenPeerId } from '@instar/core'
+import { describeDownloadProgress, shortenPeerId } from '@instar/formats'
 import type { PeerBundleAvailability } from '@instar/node/control'
 import type { Io } from '../io.js'
 import type { ControlClient } from './control-client.js'

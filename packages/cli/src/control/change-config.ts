@@ -1,6 +1,6 @@
 import { glob } from 'node:fs/promises'
 import { join } from 'node:path'
-import { ignoreErrorCode, InstarError } from '@instar/core'
+import { ignoreErrorCode, InstarError } from '@instar/formats'
 import type { ConfigChange, ConfigReport } from '@instar/node/control'
 import { drivers } from '../drivers.js'
 import type { Io } from '../io.js'

@@ -1,5 +1,5 @@
 import { setTimeout } from 'node:timers/promises'
-import { errorCodeOf, formatDuration, InstarError, instarUpdateDowntimeMsMax } from '@instar/core'
+import { errorCodeOf, formatDuration, InstarError, instarUpdateDowntimeMsMax } from '@instar/formats'
 import { readControlApiAccess, toPathError } from '@instar/node/control'
 import type { Io } from '../io.js'
 import { type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'

@@ -13,7 +13,7 @@ import {
   type Json,
   omitUndefined,
   unlessAborted
-} from '@instar/core'
+} from '@instar/formats'
 import {
   type BundleUploadStatus,
   type CertificateResponse,

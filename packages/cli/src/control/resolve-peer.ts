@@ -1,4 +1,4 @@
-import { InstarError, peerIdSchema, shortenPeerId } from '@instar/core'
+import { InstarError, peerIdSchema, shortenPeerId } from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import type { Io } from '../io.js'
 import { confirm } from '../options/confirm.js'

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { CallError, errorCodeOf, isRetryable } from '@instar/core'
+import { CallError, errorCodeOf, isRetryable } from '@instar/formats'
 import type { WatchedResult, WatchQuery } from '@instar/node/control'
 import type { Io } from '../io.js'
 import type { PeerCommandOptions } from '../options/global.js'

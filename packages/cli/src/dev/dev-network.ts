@@ -9,7 +9,7 @@ import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { basename, join, resolve } from 'node:path'
 import { compareCollections, compareContracts } from '@instar/bundler'
-import { InstarError, invariant, listChannelUpgradePath, stableChannel, toPeerName } from '@instar/core'
+import { InstarError, invariant, listChannelUpgradePath, stableChannel, toPeerName } from '@instar/formats'
 import { dataPaths } from '@instar/node/control'
 import {
   assertNoDroppedOptions,
@@ -18,7 +18,7 @@ import {
   draftUpgrade,
   type BuiltClass
 } from '@instar/planner'
-import { buildPublishableDocuments, loadKeystore } from '@instar/signer'
+import { buildPublishableDocuments, loadKeystore } from '@instar/signer/internal'
 import { buildGenesis } from '../authoring/build-genesis.js'
 import { createProposalFromDraft, writeProposalFolder } from '../authoring/build-upgrade.js'
 import { listBundlesToUpload, uploadBundles } from '../authoring/upload-bundles.js'

@@ -1,5 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import { InstarError, isFailurePhase, maybeParseJson, stripFullStop } from '@instar/core'
+import { InstarError, isFailurePhase, maybeParseJson, stripFullStop } from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import { LocalPeer } from '../local/local-peer.js'
 

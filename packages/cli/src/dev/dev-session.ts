@@ -1,7 +1,7 @@
 import { rmSync } from 'node:fs'
 import { join, resolve, sep } from 'node:path'
 import { formatBuildErrorExcerpts } from '@instar/bundler'
-import { InstarError, messageOf, omitUndefined } from '@instar/core'
+import { InstarError, messageOf, omitUndefined } from '@instar/formats'
 import { serveDashboard } from '@instar/dashboard'
 import { createTemporaryFolder } from '@instar/node/control'
 import pLimit from 'p-limit'

@@ -1,7 +1,7 @@
 import { closeSync, openSync, readSync, watch } from 'node:fs'
 import { join } from 'node:path'
 import { StringDecoder } from 'node:string_decoder'
-import { maybeParseJson } from '@instar/core'
+import { maybeParseJson } from '@instar/formats'
 
 /** A line that the service has printed, or a warning or an error of its peer. */
 export interface PeerOutput {

@@ -6,7 +6,7 @@ import {
   prepareModuleInspection,
   type PreparedModuleInspection
 } from '@instar/bundler'
-import { InstarError, isSameJson, messageOf } from '@instar/core'
+import { InstarError, isSameJson, messageOf } from '@instar/formats'
 import type { BuiltClass } from '@instar/planner'
 import { toBuiltClass } from '../authoring/build-class.js'
 

@@ -1,19 +1,19 @@
 // Polls a newly installed peer until its service responds, and prompts the operator for missing configuration values and permissions.
 
 import { setTimeout as delay } from 'node:timers/promises'
+import { hasService } from '@instar/core'
 import {
   classesAtVersion,
   describeGrant,
   errorCodeOf,
   formatDuration,
   formatGrantCommands,
-  hasService,
   ignoreErrorCode,
   InstarError,
   listRequiredConfigNames,
   messageOf,
   splitGrantName
-} from '@instar/core'
+} from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import { isPeerRestartError, withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'

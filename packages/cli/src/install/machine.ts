@@ -6,7 +6,7 @@ import { rename, rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
-import { InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf } from '@instar/formats'
 import { createSudoRequiredError } from '../control/connect.js'
 import { CheckFailedError } from '../exit-code.js'
 

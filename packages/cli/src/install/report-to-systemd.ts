@@ -2,7 +2,7 @@
 
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import type { Io } from '../io.js'
 
 /**

@@ -1,7 +1,7 @@
 // Manages the system user of an installed peer, and the subordinate user and group ids for its containers.
 
 import { readdirSync, statSync } from 'node:fs'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import { hasShiftedOwnerIds } from '@instar/program/internal'
 import { buildAddSubordinateIdsCommand, currentUser, findUidAndGidMaps } from '@instar/sandbox'
 import { quote } from 'shlex'

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
-import { unlessAborted, type Timing } from '@instar/core'
+import { unlessAborted, type Timing } from '@instar/formats'
 import { readControlApiAccess, type PeerStatus } from '@instar/node/control'
 import { createControlClient, type ControlClient } from '../control/control-client.js'
 

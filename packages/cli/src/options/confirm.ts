@@ -1,4 +1,4 @@
-import { InstarError, type Descriptor } from '@instar/core'
+import { InstarError, type Descriptor } from '@instar/formats'
 import { CommandRefusedError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { DryRunOptions } from './global.js'

@@ -1,7 +1,7 @@
 import { createReadStream } from 'node:fs'
 import { resolve } from 'node:path'
 import { parseEnv } from 'node:util'
-import { InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf } from '@instar/formats'
 import { configNamePattern, configValueLengthMax } from '@instar/node/control'
 import type { Io } from '../io.js'
 

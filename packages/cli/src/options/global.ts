@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { validatePeerName } from '@instar/core'
+import { validatePeerName } from '@instar/formats'
 import { InvalidArgumentError } from 'commander'
 import type { CliCommand } from '../command.js'
 import type { Io } from '../io.js'

@@ -2,7 +2,7 @@
 // one installed peer.
 
 import { readFileSync, statSync } from 'node:fs'
-import { maybeParseJson } from '@instar/core'
+import { maybeParseJson } from '@instar/formats'
 import type { PeerOptions } from '@instar/node'
 import { dataPaths } from '@instar/node/control'
 import { drivers } from '../drivers.js'

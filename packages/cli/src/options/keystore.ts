@@ -1,6 +1,12 @@
 import { resolve } from 'node:path'
-import { InstarError } from '@instar/core'
-import type { Keystore, MetadataRole, NewKeyProtection, PassphraseSource, SignatureScheme } from '@instar/signer'
+import { InstarError } from '@instar/formats'
+import type {
+  Keystore,
+  MetadataRole,
+  NewKeyProtection,
+  PassphraseSource,
+  SignatureScheme
+} from '@instar/signer/internal'
 import { createChoiceParser } from './values.js'
 import type { CliCommand } from '../command.js'
 import { type Io, passphraseEnvVariable } from '../io.js'
@@ -72,7 +78,7 @@ export function createPassphraseSource(options: PassphraseOptions, io: Io): Pass
  * @throws InstarError BadInput if there is no passphrase, or if the user types two different ones
  */
 export async function resolveNewKeyProtection(options: NewPassphraseOptions, io: Io): Promise<NewKeyProtection> {
-  const { assertUsablePassphrase } = await import('@instar/signer')
+  const { assertUsablePassphrase } = await import('@instar/signer/internal')
   if (!options.passphrase) {
     if (options.passphraseFile === undefined) return 'unencrypted'
     throw new InstarError(
@@ -88,7 +94,7 @@ export async function resolveNewKeyProtection(options: NewPassphraseOptions, io:
 
 async function findConfiguredPassphrase(options: PassphraseOptions, io: Io): Promise<string | undefined> {
   if (options.passphraseFile !== undefined) {
-    const { readPassphraseFile } = await import('@instar/signer')
+    const { readPassphraseFile } = await import('@instar/signer/internal')
     return readPassphraseFile(resolve(io.cwd, options.passphraseFile))
   }
   const set = io.env[passphraseEnvVariable]

@@ -1,4 +1,4 @@
-import { InstarError, omitUndefined } from '@instar/core'
+import { InstarError, omitUndefined } from '@instar/formats'
 import type { PeerOptions } from '@instar/node'
 import type { CliCommand } from '../command.js'
 import { collectOptionValues, convertNoneToFalse } from './values.js'

@@ -1,5 +1,5 @@
 import { posix, resolve } from 'node:path'
-import { InstarError, omitUndefined, type Program } from '@instar/core'
+import { InstarError, omitUndefined, type Program } from '@instar/formats'
 import { dataPaths } from '@instar/node/control'
 import { InvalidArgumentError, Option } from 'commander'
 import { split } from 'shlex'

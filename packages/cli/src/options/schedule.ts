@@ -6,7 +6,7 @@ import {
   type SimpleStrategy,
   validateLabels,
   weekdays
-} from '@instar/core'
+} from '@instar/formats'
 import { isTimeZone } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'
 import { parseDuration, parseTimeOrDelay } from './values.js'

@@ -7,7 +7,7 @@ import {
   type SystemRequirements,
   validateDeclaredLosses,
   validateHealthPolicy
-} from '@instar/core'
+} from '@instar/formats'
 import {
   type AuthorRollOutSettings,
   type FromOptionValue,

@@ -1,5 +1,5 @@
 import { InvalidArgumentError } from 'commander'
-import { channelPattern } from '@instar/core'
+import { channelPattern } from '@instar/formats'
 
 /** Parses a version such as `2` or `v2`. @throws InvalidArgumentError */
 export function parseVersion(text: string): number {

@@ -2,15 +2,8 @@
 // result, such as "not tested". The details of each result are fetched from just one of the peers that report it, so a large network needs
 // no more queries or output lines than a small one.
 
-import {
-  coverageStatements,
-  formatShortPeerIds,
-  reasonsForSkippingReplay,
-  shortenPeerId,
-  stripFullStop,
-  type CoverageKind,
-  type RehearsalCoverage
-} from '@instar/core'
+import { coverageStatements, reasonsForSkippingReplay, type CoverageKind, type RehearsalCoverage } from '@instar/core'
+import { formatShortPeerIds, shortenPeerId, stripFullStop } from '@instar/formats'
 import type { PeerProgress } from '@instar/planner'
 
 /** One line of the coverage summary: a result, such as "not tested", that one or more peers report. */

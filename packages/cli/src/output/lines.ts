@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto'
 import { styleText } from 'node:util'
-import { InstarError, toOneLine } from '@instar/core'
+import { InstarError, toOneLine } from '@instar/formats'
 import stringWidth from 'string-width'
 
 /**

@@ -1,4 +1,4 @@
-import { toPrintableJson } from '@instar/core'
+import { toPrintableJson } from '@instar/formats'
 import type { CommandOutput, Io, ProcessIo } from '../io.js'
 import {
   colourText,

@@ -1,4 +1,4 @@
-import { createPeerIdReplacer } from '@instar/core'
+import { createPeerIdReplacer } from '@instar/formats'
 
 /**
  * The cache keeps the names for this long, multiplied by the number of known peers. So the names of a large network are fetched less often:

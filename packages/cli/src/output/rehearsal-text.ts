@@ -1,15 +1,14 @@
 // Formats the results of a rehearsal (its replay of requests and its count of data) for `instar status` and `instar peer rehearse`.
 
+import { describeOmittedRoutes, type ReplayResult } from '@instar/core'
 import {
   describeCountedData,
   describeFinding,
-  describeOmittedRoutes,
   formatCount,
   ruleOf,
   type DataCount,
-  type Finding,
-  type ReplayResult
-} from '@instar/core'
+  type Finding
+} from '@instar/formats'
 
 const findingsMax = 10
 const acceptanceLabels = {

@@ -1,4 +1,4 @@
-import { formatCount, formatDuration, shortenPeerId, stripFullStop, type ClassUpgrade } from '@instar/core'
+import { formatCount, formatDuration, shortenPeerId, stripFullStop, type ClassUpgrade } from '@instar/formats'
 import type { NeighbourStatus, RollOut, RollOutPeer } from '@instar/node/control'
 import type { CommandOutput, RedrawableArea } from '../io.js'
 import type { OutputLines } from './lines.js'

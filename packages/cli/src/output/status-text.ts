@@ -1,11 +1,10 @@
+import { fromStoredTestResults, hasService } from '@instar/core'
 import {
   channelOf,
   describeSourceCommit,
   formatCount,
   formatDuration,
   formatSize,
-  fromStoredTestResults,
-  hasService,
   isDirectEndpoint,
   mainEndpointName,
   setAndEvictOldest,
@@ -15,7 +14,7 @@ import {
   toVersionState,
   type Phase,
   type VersionState
-} from '@instar/core'
+} from '@instar/formats'
 import {
   type ControlEvent,
   describeReachability,

@@ -1,4 +1,4 @@
-import { formatDuration, shortenPeerId, stripFullStop, toVersionState } from '@instar/core'
+import { formatDuration, shortenPeerId, stripFullStop, toVersionState } from '@instar/formats'
 import type { FaultSummary, GateExplanation, WhyReport } from '@instar/node/control'
 import type { CommandOutput } from '../io.js'
 import type { OutputLines } from './lines.js'

@@ -6,7 +6,7 @@ import { rm } from 'node:fs/promises'
 import { homedir } from 'node:os'
 import { dirname, join, relative } from 'node:path'
 import { promisify } from 'node:util'
-import { InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf } from '@instar/formats'
 import { isInsideFolder, resolveRealPath } from '@instar/node/control'
 import type { GitCheckout } from '@instar/planner'
 

@@ -7,7 +7,7 @@ import { existsSync } from 'node:fs'
 import { chmod, cp, mkdir, mkdtemp, readdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, parse, relative, resolve, sep } from 'node:path'
 import type { BuiltBundle } from '@instar/bundler'
-import { InstarError, maybeParseJson, shortenCommit } from '@instar/core'
+import { InstarError, maybeParseJson, shortenCommit } from '@instar/formats'
 import { resolveRealPath } from '@instar/node/control'
 import { findEnclosingFolder, GitRepository } from './git.js'
 

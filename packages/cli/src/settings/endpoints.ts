@@ -1,7 +1,7 @@
 // The operator's choices for an endpoint are stored as the values `endpoint.<name>=[public:]<address>` and `port.<name>=<port>`. The peer
 // validates the address and the port.
 
-import { endpointsOf, InstarError, mainEndpointName, type Program } from '@instar/core'
+import { endpointsOf, InstarError, mainEndpointName, type Program } from '@instar/formats'
 import type { ConfigChange } from '@instar/node/control'
 import {
   assertNameDeclared,

@@ -1,4 +1,4 @@
-import { declaresEnvFiles, listProgramProcesses, type Program, receivesImportedEnvValue } from '@instar/core'
+import { declaresEnvFiles, listProgramProcesses, type Program, receivesImportedEnvValue } from '@instar/formats'
 import type { ConfigChange } from '@instar/node/control'
 import type { ProgramRelease } from './releases.js'
 

@@ -7,7 +7,7 @@ import {
   splitGrantName,
   type ContainerGrant,
   type Program
-} from '@instar/core'
+} from '@instar/formats'
 import type { ConfigChange } from '@instar/node/control'
 import {
   assertNameDeclared,

@@ -2,7 +2,7 @@
 // process. The CLI generates the label.
 
 import { basename, isAbsolute, resolve } from 'node:path'
-import { InstarError, listProgramProcesses, sandboxReleasePath } from '@instar/core'
+import { InstarError, listProgramProcesses, sandboxReleasePath } from '@instar/formats'
 import type { StoredMount } from '@instar/node'
 import type { ConfigChange } from '@instar/node/control'
 import { assertHasProgram, assertProcessDeclared, type ReleasesToValidateAgainst } from './releases.js'

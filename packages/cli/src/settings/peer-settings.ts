@@ -3,7 +3,8 @@
 // side effects.
 
 import { resolve } from 'node:path'
-import { ignoreErrorCode, InstarError, isLaterRelease, noServiceClassName } from '@instar/core'
+import { noServiceClassName } from '@instar/core'
+import { ignoreErrorCode, InstarError, isLaterRelease } from '@instar/formats'
 import type { PeerClassAndVersions, StoredProgramSettings } from '@instar/node'
 import type { ConfigChange } from '@instar/node/control'
 import type { CliCommand } from '../command.js'

@@ -9,7 +9,7 @@ import {
   stableChannel,
   type Program,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { PeerClassAndVersions } from '@instar/node'
 
 /** A program that the peer runs, will run, or may roll back to. */

@@ -1,5 +1,5 @@
 import { isAbsolute, resolve } from 'node:path'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import type { StoredProgramSettings } from '@instar/node'
 import { configNamePattern } from '@instar/node/control'
 

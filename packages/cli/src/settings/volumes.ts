@@ -1,7 +1,7 @@
 // The operator's choices for a folder volume are stored as the values `kept.<volume>=yes` and `folder.<volume>=<path>`.
 
 import { join } from 'node:path'
-import { InstarError, listDatabaseVolumes, listFolderVolumes } from '@instar/core'
+import { InstarError, listDatabaseVolumes, listFolderVolumes } from '@instar/formats'
 import type { ConfigChange } from '@instar/node/control'
 import {
   assertNameDeclared,

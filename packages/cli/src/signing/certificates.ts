@@ -1,16 +1,16 @@
 import { mkdir, readdir, readFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
+import { noServiceClassName } from '@instar/core'
 import {
   certificateBytesMax,
   formatDuration,
   InstarError,
-  noServiceClassName,
   omitUndefined,
   shortenPeerId,
   toIsoExpiry
-} from '@instar/core'
+} from '@instar/formats'
 import type { CertificateResponse, CertificateStatus, PeerStatus } from '@instar/node/control'
-import type { Certificate, TrustState } from '@instar/signer'
+import type { Certificate, TrustState } from '@instar/signer/internal'
 import { withControlClient } from '../control/connect.js'
 import { SignaturesNeededError } from '../exit-code.js'
 import { isFolder, readInputFile, writeAtomically } from '../files.js'
@@ -141,7 +141,7 @@ export async function deliverCertificates(
   options: PeerCommandOptions & DryRunOptions,
   io: Io
 ): Promise<void> {
-  const { countCertificateSignatures } = await import('@instar/signer')
+  const { countCertificateSignatures } = await import('@instar/signer/internal')
   const trusted = await withControlClient(options, io, fetchTrustState)
   for (const file of await listCertificateFiles(path, io)) {
     const bytes = await readInputFile(resolve(io.cwd, file), certificateBytesMax)
@@ -172,7 +172,7 @@ interface CertificateFile {
 
 /** Reads a certificate or a folder of certificates. @throws InstarError BadInput, WrongNetwork */
 export async function readCertificateFiles(path: string, network: string, io: Io): Promise<readonly CertificateFile[]> {
-  const { parseCertificate } = await import('@instar/signer')
+  const { parseCertificate } = await import('@instar/signer/internal')
   const read: CertificateFile[] = []
   for (const file of await listCertificateFiles(path, io)) {
     const bytes = await readInputFile(resolve(io.cwd, file), certificateBytesMax)
@@ -209,7 +209,7 @@ async function signCertificateFile(
   { signers, ledger }: AdmissionKeys,
   io: Io
 ): Promise<number> {
-  const { addCertificateSignature, countCertificateSignatures } = await import('@instar/signer')
+  const { addCertificateSignature, countCertificateSignatures } = await import('@instar/signer/internal')
   const { peer, serial } = certificate
   await recordCertificate(certificate, ledger, io.now())
   let bytes = before

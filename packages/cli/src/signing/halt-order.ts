@@ -6,10 +6,10 @@ import {
   revertHaltReasonPrefix,
   sourceVersionOf,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import { findVersionsToHaltTogether, listServiceMembers } from '@instar/planner'
-import type { HaltOrderInit } from '@instar/signer'
+import type { HaltOrderInit } from '@instar/signer/internal'
 import { withControlClient } from '../control/connect.js'
 import type { CommandOutput, Io } from '../io.js'
 import type { VerboseOptions } from '../options/global.js'
@@ -36,7 +36,7 @@ interface NetworkView {
  * @throws SignaturesNeededError
  */
 export async function publishHaltOrder(given: HaltOrderRequest, options: HaltOrderOptions, io: Io): Promise<void> {
-  const { createHaltOrder, createProposal } = await import('@instar/signer')
+  const { createHaltOrder, createProposal } = await import('@instar/signer/internal')
   const view = await withControlClient(options, io, async client => ({
     log: (await fetchTrustAllowingNoVersions(client, io.now())).log,
     status: await client.wholeStatus()

@@ -1,6 +1,6 @@
-import { formatCount, InstarError, satisfiesInstarRequirement } from '@instar/core'
+import { formatCount, InstarError, satisfiesInstarRequirement } from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
-import type { Proposal, TrustState } from '@instar/signer'
+import type { Proposal, TrustState } from '@instar/signer/internal'
 import { withControlClient } from '../control/connect.js'
 import type { Io } from '../io.js'
 import type { PeerCommandOptions } from '../options/global.js'
@@ -29,7 +29,7 @@ export async function checkForOutdatedMembers(
   options: PeerCommandOptions & VisitorPeerOptions,
   io: Io
 ): Promise<OutdatedMembers | undefined> {
-  const { releasesSupportingAdmissionPages, findAdmissionOverflow } = await import('@instar/signer')
+  const { releasesSupportingAdmissionPages, findAdmissionOverflow } = await import('@instar/signer/internal')
   const overflow =
     proposal.kind === 'admission' ? findAdmissionOverflow(trusted, proposal.change, proposal.body) : undefined
   if (overflow === undefined) return undefined

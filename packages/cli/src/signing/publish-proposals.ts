@@ -15,7 +15,7 @@ import {
   shortenPeerId,
   stripFullStop,
   type Descriptor
-} from '@instar/core'
+} from '@instar/formats'
 import type {
   DocumentVerdict,
   NeighbourTrustDocumentVersions,
@@ -23,7 +23,7 @@ import type {
   TrustDocumentSubmission
 } from '@instar/node/control'
 import { assertNotForked, assertPublishable } from '@instar/planner'
-import type { Proposal, PublishableDocuments, TrustState } from '@instar/signer'
+import type { Proposal, PublishableDocuments, TrustState } from '@instar/signer/internal'
 import { findDeltaBaseBundles, listBundlesToUpload, uploadBundles } from '../authoring/upload-bundles.js'
 import { maybeFetchBundle, replicateBundleToMember } from '../control/bundle-copies.js'
 import { retryAcrossPeerRestarts, withControlClient } from '../control/connect.js'
@@ -85,7 +85,7 @@ async function runPublication(
   options: PublishProposalOptions,
   io: Io
 ): Promise<PublicationResult> {
-  const { proposedDocumentNumber } = await import('@instar/signer')
+  const { proposedDocumentNumber } = await import('@instar/signer/internal')
   const isDry = options.dryRun === true
   const proposals = ready.map(each => each.proposal)
   const [missed] = proposals.flatMap(proposal => describeMissedStartTimes(proposal, io.now()))
@@ -169,7 +169,7 @@ async function finalizeProposals(
   options: PublishProposalOptions,
   io: Io
 ): Promise<PublicationResult> {
-  const { buildPublishableDocuments } = await import('@instar/signer')
+  const { buildPublishableDocuments } = await import('@instar/signer/internal')
   const trusted = await fetchTrustState(client)
   const signed = await buildPublishableDocuments(proposals, trusted, undefined, io.now()).catch(
     rethrowAsSignaturesNeeded
@@ -209,7 +209,7 @@ async function uploadAllBundles(
 ): Promise<void> {
   const proposals = ready.map(each => each.proposal)
   if (proposals.every(each => each.kind !== 'upgrade')) return
-  const { buildPublishableDocuments } = await import('@instar/signer')
+  const { buildPublishableDocuments } = await import('@instar/signer/internal')
   // Check the proposals before the slow upload, so that the author learns at once if they cannot be published.
   await withControlClient(options, io, async client => {
     await client.catchUp()
@@ -355,7 +355,7 @@ export async function waitForFreshTimestamp(
   waitMs: number,
   io: Io
 ): Promise<void> {
-  const { listRolesNeedingRenewal } = await import('@instar/signer')
+  const { listRolesNeedingRenewal } = await import('@instar/signer/internal')
   const missing = listRolesNeedingRenewal(state, io.now()).filter(role => role !== 'snapshot' && role !== 'timestamp')
   for (const role of missing) {
     io.line(

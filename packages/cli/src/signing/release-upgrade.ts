@@ -11,7 +11,7 @@ import {
   versionEntryOf,
   type CodeRef,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import {
   assertNotForked,
@@ -66,7 +66,7 @@ export async function releaseUpgrade(
   options: ReleaseWithKeystoreOptions,
   io: Io
 ): Promise<void> {
-  const { signatureThresholdOf } = await import('@instar/signer')
+  const { signatureThresholdOf } = await import('@instar/signer/internal')
   const { descriptor, log } = built
   const { version, instar } = descriptor
   const out = resolve(io.cwd, options.out)
@@ -117,7 +117,7 @@ async function signAndPublishUpgrade(
   options: ReleaseWithKeystoreOptions,
   io: Io
 ): Promise<PublicationResult> {
-  const { hasEnoughSignatures } = await import('@instar/signer')
+  const { hasEnoughSignatures } = await import('@instar/signer/internal')
   const { descriptor, log } = built
   const { version, instar } = descriptor
   // Check the network again: during the build and the confirmation prompt, a version may have failed, or another author may have published.
@@ -162,7 +162,7 @@ async function printReleasePlan(
   options: ReleaseWithKeystoreOptions,
   io: Io
 ): Promise<void> {
-  const { describeProposal, listProposalWarnings } = await import('@instar/signer')
+  const { describeProposal, listProposalWarnings } = await import('@instar/signer/internal')
   const { descriptor, bundles, proposal, checked } = built
   const { trust, status } = view
   const known = trust.upgrades.map(each => each.descriptor)

@@ -1,5 +1,5 @@
-import { InstarError, omitUndefined, toIsoTime } from '@instar/core'
-import type { Keystore, Proposal, ProposalInit, TrustState } from '@instar/signer'
+import { InstarError, omitUndefined, toIsoTime } from '@instar/formats'
+import type { Keystore, Proposal, ProposalInit, TrustState } from '@instar/signer/internal'
 import { withControlClient } from '../control/connect.js'
 import { SignaturesNeededError } from '../exit-code.js'
 import type { Io } from '../io.js'
@@ -94,7 +94,7 @@ function listRenewedTokens({ admission }: TrustState, nowMs: number) {
  * @param upTo only for the role `targets`: the last version that the document keeps. Later versions are left out
  */
 export async function proposeRenewal(init: ProposalInit, role: RenewableRole, upTo?: number): Promise<Proposal> {
-  const { createProposal } = await import('@instar/signer')
+  const { createProposal } = await import('@instar/signer/internal')
   if (upTo !== undefined && role !== 'targets')
     throw new InstarError('BadInput', '--to leaves out versions, so it works only with --role targets.')
   switch (role) {
@@ -115,7 +115,7 @@ export async function renewMemberCertificates(
   options: SignAndPublishOptions,
   io: Io
 ): Promise<boolean> {
-  const { signatureThresholdOf } = await import('@instar/signer')
+  const { signatureThresholdOf } = await import('@instar/signer/internal')
   const { keystore } = options
   const trusted = await withControlClient(options, io, fetchTrustState)
   io.line(formatCertificateRecipientsTable(admittees, io))
@@ -133,7 +133,7 @@ export async function renewMemberCertificates(
 }
 
 async function countAuthorizedKeys(role: RenewableRole, trusted: TrustState, keystore: Keystore): Promise<number> {
-  return findSignersByKeyId((await import('@instar/signer')).authorizedKeyIds(trusted, role), keystore).length
+  return findSignersByKeyId((await import('@instar/signer/internal')).authorizedKeyIds(trusted, role), keystore).length
 }
 
 async function renewTimestamp(
@@ -141,7 +141,7 @@ async function renewTimestamp(
   options: SignAndPublishOptions & { readonly keystore: Keystore },
   io: Io
 ): Promise<void> {
-  const { trustFreshUntilMs, refreshTimestamp } = await import('@instar/signer')
+  const { trustFreshUntilMs, refreshTimestamp } = await import('@instar/signer/internal')
   const { documents } = await refreshTimestamp(trusted, await requireOnlineKeys(options.keystore, trusted), io.now())
   if (options.dryRun === true) {
     io.result({ dryRun: true }, () => `Would sign ${documents.length} documents.`)

@@ -1,6 +1,6 @@
 import { resolve } from 'node:path'
-import { errorCodeOf, formatCount, omitUndefined } from '@instar/core'
-import type { AdmissionChange, Keystore, Proposal, ProposalInit, TrustState } from '@instar/signer'
+import { errorCodeOf, formatCount, omitUndefined } from '@instar/formats'
+import type { AdmissionChange, Keystore, Proposal, ProposalInit, TrustState } from '@instar/signer/internal'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
 import type { Io } from '../io.js'
@@ -47,7 +47,7 @@ export type ProposalFactory = (init: ProposalInit) => Promise<Proposal>
 export async function signAndPublish(make: ProposalFactory, options: SignAndPublishOptions, io: Io): Promise<void> {
   const trusted = await fetchNewestTrustState(options, io)
   const proposal = await make({ trusted, nowMs: io.now(), ...omitUndefined({ number: options.number }) })
-  const { describeProposal, hasEnoughSignatures, listProposalWarnings } = await import('@instar/signer')
+  const { describeProposal, hasEnoughSignatures, listProposalWarnings } = await import('@instar/signer/internal')
   const { summary } = options
   const warnings = listProposalWarnings(proposal, trusted).map(each => io.style('yellow', `  ! ${each}`))
   io.line([summary === undefined ? describeProposal(proposal, trusted) : [summary, warnings], ''])
@@ -94,7 +94,7 @@ async function signWithNextFreeNumber(
   keystore: Keystore,
   io: Io
 ): Promise<Proposal> {
-  const { proposedDocumentNumber } = await import('@instar/signer')
+  const { proposedDocumentNumber } = await import('@instar/signer/internal')
   let next = proposal
   for (let tried = 1; ; tried++) {
     try {
@@ -113,7 +113,7 @@ async function signWithNextFreeNumber(
  * @throws SignaturesNeededError except in a dry run
  */
 export async function writeProposalForSigners(make: ProposalFactory, options: ProposalOptions, io: Io): Promise<void> {
-  const { describeProposal } = await import('@instar/signer')
+  const { describeProposal } = await import('@instar/signer/internal')
   const trusted = await withControlClient(options, io, client =>
     predictTrustAfterProposals(client, options.after ?? [], io)
   )
@@ -141,7 +141,7 @@ export async function publishAdmissionChange(
   options: SignAndPublishOptions,
   io: Io
 ): Promise<void> {
-  const { createProposal } = await import('@instar/signer')
+  const { createProposal } = await import('@instar/signer/internal')
   await signAndPublish(async init => createProposal('admission', await change(init.trusted), init), options, io)
 }
 

@@ -1,6 +1,13 @@
 import { existsSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { appendVersion, type Descriptor, descriptorHash, formatCount, InstarError, omitUndefined } from '@instar/core'
+import {
+  appendVersion,
+  type Descriptor,
+  descriptorHash,
+  formatCount,
+  InstarError,
+  omitUndefined
+} from '@instar/formats'
 import { assertReleaseNotBlocked } from '@instar/planner'
 import type {
   DiscardedProposal,
@@ -10,7 +17,7 @@ import type {
   Signer,
   SigningLedger,
   TrustState
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import { describeUpgradeCheckResults } from '../authoring/check-record.js'
 import { computeProgramFileChangesFromProposal, formatProgramFileChanges } from '../authoring/file-changes.js'
 import { formatProposalRisks } from '../authoring/release-plan.js'
@@ -41,7 +48,7 @@ export interface SignProposalOptions extends DryRunOptions, SigningOptions, Irre
 
 /** Shows a proposal, asks for confirmation, and adds the signatures of all suitable keys in the keystore to the file. */
 export async function signProposalFile(file: string, options: SignProposalOptions, io: Io): Promise<void> {
-  const { describeProposal, hasEnoughSignatures, rebaseProposal } = await import('@instar/signer')
+  const { describeProposal, hasEnoughSignatures, rebaseProposal } = await import('@instar/signer/internal')
   const path = resolve(io.cwd, file)
   const read = await readProposal(path)
   const keystore = await openKeystore(options, io)
@@ -94,7 +101,7 @@ export async function signProposalFile(file: string, options: SignProposalOption
 
 /** Throws if a proposal does not have enough signatures to be published yet. @throws SignaturesNeededError */
 export async function assertFullySigned(proposal: Proposal, trusted: TrustState): Promise<void> {
-  if ((await import('@instar/signer')).hasEnoughSignatures(proposal, trusted)) return
+  if ((await import('@instar/signer/internal')).hasEnoughSignatures(proposal, trusted)) return
   throw new SignaturesNeededError(
     `The change is not in force yet, because it needs ${await describeMissingSignatures(proposal, trusted)}.`
   )
@@ -123,7 +130,7 @@ async function assertUpgradeInstallable(
 
 /** Describes how many signatures a proposal still needs, and which keys can give them. */
 export async function describeMissingSignatures(proposal: Proposal, trusted: TrustState): Promise<string> {
-  const { listProposalQuorums } = await import('@instar/signer')
+  const { listProposalQuorums } = await import('@instar/signer/internal')
   return listProposalQuorums(proposal, trusted)
     .filter(({ signed, threshold }) => signed.length < threshold)
     .map(({ keyIds, signed, threshold }) => {
@@ -139,7 +146,7 @@ export async function findAvailableSigners(
   trusted: TrustState,
   keystore: Keystore
 ): Promise<readonly Signer[]> {
-  const { listAuthorizedKeyIds } = await import('@instar/signer')
+  const { listAuthorizedKeyIds } = await import('@instar/signer/internal')
   return findSignersByKeyId(listAuthorizedKeyIds(proposal, trusted), keystore)
 }
 
@@ -153,7 +160,7 @@ export async function signProposalWithKeystore(
   keystore: Keystore,
   io: Io
 ): Promise<Proposal> {
-  const { openSigningLedger, signProposal } = await import('@instar/signer')
+  const { openSigningLedger, signProposal } = await import('@instar/signer/internal')
   const ledger = openSigningLedger(join(keystore.directory, 'ledger'))
   let signed = proposal
   for (const signer of await findAvailableSigners(proposal, trusted, keystore))
@@ -186,7 +193,7 @@ type UpgradeProposal = Extract<Proposal, { kind: 'upgrade' }>
  * @throws InstarError BadInput if the version is published, or if the keys have not signed any upgrade for it
  */
 export async function discardProposal(file: string, options: DiscardOptions, io: Io): Promise<void> {
-  const { openSigningLedger, signatureThresholdOf } = await import('@instar/signer')
+  const { openSigningLedger, signatureThresholdOf } = await import('@instar/signer/internal')
   const read = await readProposal(resolve(io.cwd, file))
   if (read.kind !== 'upgrade')
     throw new InstarError(
@@ -219,7 +226,7 @@ export async function discardProposal(file: string, options: DiscardOptions, io:
 }
 
 async function assertUnpublished({ change: { descriptor } }: UpgradeProposal, trusted: TrustState): Promise<void> {
-  const { buildNextDescriptorHeader } = await import('@instar/signer')
+  const { buildNextDescriptorHeader } = await import('@instar/signer/internal')
   const { version } = descriptor
   if (version >= buildNextDescriptorHeader(trusted).version) return
   throw new InstarError(

@@ -1,8 +1,8 @@
 import { rmSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
-import { encodeTicket, formatDuration, InstarError, parseTicket } from '@instar/core'
+import { encodeTicket, formatDuration, InstarError, parseTicket } from '@instar/formats'
 import { createTemporaryFolder } from '@instar/node/control'
-import type { Keystore, TrustState } from '@instar/signer'
+import type { Keystore, TrustState } from '@instar/signer/internal'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
 import { interruptedExitCode } from '../exit-code.js'
@@ -51,7 +51,10 @@ export async function runWithLocalOrVisitorPeer<Options extends KeystoreCommandO
     io.err(
       'Warning: the value of --ticket contains a secret, and other users of this machine can read command lines. The public output of instar ticket is enough.'
     )
-  const [{ createPeer }, { isPrivateNetwork }] = await Promise.all([import('@instar/node'), import('@instar/signer')])
+  const [{ createPeer }, { isPrivateNetwork }] = await Promise.all([
+    import('@instar/node'),
+    import('@instar/signer/internal')
+  ])
   const options = { ...given, isVisitor: true as const, data: createTemporaryFolder('instar-visit-') }
   const remove = (): void => rmSync(options.data, { recursive: true, force: true, maxRetries: 3 })
   const release = io.onInterrupt(() => {
@@ -113,7 +116,7 @@ async function waitForMemberConnection(
 }
 
 async function createVisitorPass(peer: string, trusted: TrustState, keystore: Keystore): Promise<string> {
-  const { authorizedKeyIds, createAuthorPass } = await import('@instar/signer')
+  const { authorizedKeyIds, createAuthorPass } = await import('@instar/signer/internal')
   const [signer] = findSignersByKeyId(authorizedKeyIds(trusted, 'targets'), keystore)
   if (signer !== undefined) return createAuthorPass(signer, trusted.network, peer)
   throw new InstarError(

@@ -1,5 +1,5 @@
 import { fileURLToPath } from 'node:url'
-import type { ScheduleDecision } from '@instar/core'
+import type { ScheduleDecision } from '@instar/formats'
 import { buildSchedulingFunction } from '../authoring/build-schedule.js'
 import { defaultSituationTimeMs, type Situation } from '../authoring/situation.js'
 

@@ -1,7 +1,7 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { connect, type Client } from '@instar/client'
-import { encodeTicket, omitUndefined, parseTicket, type TicketInvitation } from '@instar/core'
+import { encodeTicket, omitUndefined, parseTicket, type TicketInvitation } from '@instar/formats'
 import { createTemporaryFolder } from '@instar/node/control'
 import { LocalPeer, type LocalPeerStartOptions, runInstar } from '../local/local-peer.js'
 import { runCliCaptured } from '../run.js'

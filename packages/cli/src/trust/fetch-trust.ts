@@ -9,10 +9,10 @@ import {
   type VersionLog,
   errorCodeOf,
   messageOf
-} from '@instar/core'
+} from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import { assertNotForked } from '@instar/planner'
-import type { TrustState, Proposal } from '@instar/signer'
+import type { TrustState, Proposal } from '@instar/signer/internal'
 import type { ControlClient } from '../control/control-client.js'
 import { writeAtomically } from '../files.js'
 import type { Io } from '../io.js'
@@ -38,7 +38,7 @@ interface VerifiedUpgrade {
  * lists them (`targets`).
  */
 export async function fetchTrustState(client: ControlClient): Promise<TrustState> {
-  const { restoreTrustState } = await import('@instar/signer')
+  const { restoreTrustState } = await import('@instar/signer/internal')
   const { network } = await client.status()
   const { documents, descriptors } = await client.trustDocuments()
   return restoreTrustState(network, [...documents, ...descriptors])
@@ -50,7 +50,7 @@ export async function fetchTrustState(client: ControlClient): Promise<TrustState
  */
 export async function withCompleteExclusionList(status: PeerStatus, client: ControlClient): Promise<PeerStatus> {
   if (status.admission.excludedCounts === undefined) return status
-  const { excluded } = (await import('@instar/signer')).effectiveAdmissionRules(await fetchTrustState(client))
+  const { excluded } = (await import('@instar/signer/internal')).effectiveAdmissionRules(await fetchTrustState(client))
   return { ...status, admission: { ...status.admission, excluded: [...excluded.values()] } }
 }
 
@@ -71,7 +71,7 @@ export async function fetchTrustAllowingNoVersions(client: ControlClient, nowMs:
 
 /** Parses the versions in verified trust documents. @throws InstarError NotTrusted if a descriptor cannot be read */
 export async function toVerifiedTrust(state: TrustState, nowMs: number): Promise<VerifiedTrust> {
-  const { explainTrust, trustFreshUntilMs, listTrustedUpgrades } = await import('@instar/signer')
+  const { explainTrust, trustFreshUntilMs, listTrustedUpgrades } = await import('@instar/signer/internal')
   const upgrades = listTrustedUpgrades(state).map(({ version, descriptorBytes, forked }) => {
     const descriptor = parseDescriptorOrOutline(descriptorBytes)
     if (descriptor.verdict !== 'accept')
@@ -107,7 +107,7 @@ export async function predictTrustAfterProposals(
   after: readonly string[],
   io: Io
 ): Promise<TrustState> {
-  const { buildPublishableDocuments } = await import('@instar/signer')
+  const { buildPublishableDocuments } = await import('@instar/signer/internal')
   const trusted = await fetchTrustState(client)
   const proposals = await Promise.all(after.map(file => readProposal(resolve(io.cwd, file))))
   const { state } = await buildPublishableDocuments(proposals, trusted, undefined, io.now())
@@ -116,7 +116,7 @@ export async function predictTrustAfterProposals(
 
 /** Reads a proposal from a file. @throws InstarError `BadInput` if the file cannot be read or is not a proposal */
 export async function readProposal(path: string): Promise<Proposal> {
-  const { parseProposal } = await import('@instar/signer')
+  const { parseProposal } = await import('@instar/signer/internal')
   const bytes = await readFile(path).catch((cause: unknown) => {
     const isFolder = errorCodeOf(cause) === 'EISDIR'
     const message = isFolder
@@ -128,6 +128,6 @@ export async function readProposal(path: string): Promise<Proposal> {
 }
 
 export async function writeProposal(path: string, proposal: Proposal): Promise<void> {
-  const { encodeProposal } = await import('@instar/signer')
+  const { encodeProposal } = await import('@instar/signer/internal')
   await writeAtomically(path, encodeProposal(proposal))
 }

@@ -1,8 +1,8 @@
 import { setTimeout } from 'node:timers/promises'
+import { describeRemoteProblem } from '@instar/core'
 import {
   cannotReachVersionInChannel,
   channelOf,
-  describeRemoteProblem,
   findInstarUpdate,
   formatCount,
   formatShortPeerIds,
@@ -12,7 +12,7 @@ import {
   takesPartInRollOut,
   versionEntryOf,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { PeerStatus, RollOut, WhyReport } from '@instar/node/control'
 import {
   findRollOutBlocker,

@@ -1,6 +1,6 @@
 import { writeFile } from 'node:fs/promises'
 import { resolve, join } from 'node:path'
-import { finiteOrUndefined, formatDuration, InstarError, type VersionLog } from '@instar/core'
+import { finiteOrUndefined, formatDuration, InstarError, type VersionLog } from '@instar/formats'
 import type {
   Keystore,
   OnlineKeys,
@@ -9,7 +9,7 @@ import type {
   Certificate,
   CertificateInit,
   Signer
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import { withControlClient } from '../control/connect.js'
 import { CommandRefusedError } from '../exit-code.js'
 import { isFolder } from '../files.js'
@@ -28,7 +28,7 @@ export async function openKeystore(options: KeystoreCommandOptions, io: Io): Pro
       'BadInput',
       `There are no keys in ${options.keys}: name their folder with --keys or INSTAR_KEYS.`
     )
-  const { loadKeystore } = await import('@instar/signer')
+  const { loadKeystore } = await import('@instar/signer/internal')
   const keystore = await loadKeystore(resolve(io.cwd, options.keys), {
     passphrase: createPassphraseSource(options, io)
   })
@@ -90,7 +90,7 @@ async function assertClockIsCorrect(options: KeystoreCommandOptions, io: Io): Pr
 
 /** Returns the snapshot and timestamp keys of a keystore, or undefined if either key is missing or not accepted by the network. */
 export async function findOnlineKeys(keystore: Keystore, trusted: TrustState): Promise<OnlineKeys | undefined> {
-  const { authorizedKeyIds } = await import('@instar/signer')
+  const { authorizedKeyIds } = await import('@instar/signer/internal')
   const find = (role: 'snapshot' | 'timestamp') => {
     const authorized = authorizedKeyIds(trusted, role)
     return keystore.keysFor(role).find(({ key }) => authorized.includes(key.keyId))
@@ -132,7 +132,7 @@ export async function loadAdmissionKeys(
   trusted: TrustState,
   io: Io
 ): Promise<AdmissionKeys> {
-  const { authorizedKeyIds, openAdmissionLedger, signatureThresholdOf } = await import('@instar/signer')
+  const { authorizedKeyIds, openAdmissionLedger, signatureThresholdOf } = await import('@instar/signer/internal')
   const keystore = await openKeystore(options, io)
   const holders = authorizedKeyIds(trusted, 'admission')
   const threshold = signatureThresholdOf(trusted, 'admission')
@@ -154,7 +154,7 @@ export async function signAndRecordCertificate(
   init: CertificateInit,
   { signers, ledger }: Pick<AdmissionKeys, 'signers' | 'ledger'>
 ): Promise<{ readonly bytes: Uint8Array; readonly certificate: Certificate }> {
-  const { issueCertificate, parseCertificate } = await import('@instar/signer')
+  const { issueCertificate, parseCertificate } = await import('@instar/signer/internal')
   const bytes = await issueCertificate(init, signers)
   const certificate = parseCertificate(bytes, init.network)
   await recordCertificate(certificate, ledger, init.nowMs)

@@ -1,4 +1,4 @@
-import { defaultTokenLifetimeMs, InstarError, toIsoTime, tokenNamePattern, type Token } from '@instar/core'
+import { defaultTokenLifetimeMs, InstarError, toIsoTime, tokenNamePattern, type Token } from '@instar/formats'
 import { createTokenSecret, deriveTokenPublicKey } from '@instar/node/control'
 
 /** Creates a client token: a new secret, and the entry that the admission document lists for that secret. @throws InstarError BadInput */

@@ -1,4 +1,4 @@
-import type { VersionLog } from '@instar/core'
+import type { VersionLog } from '@instar/formats'
 import { expect, it } from 'vitest'
 import { warnOfNodeVersionChange } from '../../src/authoring/build-update.js'
 

@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { Descriptor } from '@instar/core'
+import type { Descriptor } from '@instar/formats'
 import { expect, it, onTestFinished } from 'vitest'
 import {
   describeFailedChecks,

@@ -1,4 +1,4 @@
-import { defaultModuleBundleId } from '@instar/core'
+import { defaultModuleBundleId } from '@instar/formats'
 import { expect, it } from 'vitest'
 import { buildGeneratedModuleBundle } from '../../src/authoring/program-folder.js'
 

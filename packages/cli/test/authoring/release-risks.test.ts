@@ -1,6 +1,6 @@
-import type { ClassUpgrade, Descriptor } from '@instar/core'
+import type { ClassUpgrade, Descriptor } from '@instar/formats'
 import { expect, it } from 'vitest'
-import { asPatch, classUpgrade, createVersionLog, descriptor } from '../../../core/test/descriptors.js'
+import { asPatch, classUpgrade, createVersionLog, descriptor } from '../../../formats/test/descriptors.js'
 import { listReleaseRisks } from '../../src/authoring/release-risks.js'
 
 const log = createVersionLog(2)

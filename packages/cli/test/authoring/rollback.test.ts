@@ -1,4 +1,4 @@
-import { omitUndefined, type ClassUpgrade, type Descriptor } from '@instar/core'
+import { omitUndefined, type ClassUpgrade, type Descriptor } from '@instar/formats'
 import { describe, expect, it } from 'vitest'
 import { confirmIfIrreversible } from '../../src/options/confirm.js'
 

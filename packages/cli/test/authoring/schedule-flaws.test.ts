@@ -1,4 +1,4 @@
-import type { Strategy } from '@instar/core'
+import type { Strategy } from '@instar/formats'
 import { expect, it } from 'vitest'
 import { parseStrategy } from '../../src/options/schedule.js'
 import { validateScheduleFeasibility } from '../../src/authoring/build-schedule.js'

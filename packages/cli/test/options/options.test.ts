@@ -1,4 +1,4 @@
-import { formatDuration } from '@instar/core'
+import { formatDuration } from '@instar/formats'
 import { InvalidArgumentError } from 'commander'
 import { describe, expect, it } from 'vitest'
 import { CliCommand } from '../../src/command.js'

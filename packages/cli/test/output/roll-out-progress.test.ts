@@ -1,4 +1,4 @@
-import { toVersionState, type Phase } from '@instar/core'
+import { toVersionState, type Phase } from '@instar/formats'
 import { expect, test } from 'vitest'
 import { sampleRollOut } from '../../../node/test/operator/control/fake-peer-control.js'
 import type { OutputLines } from '../../src/output/lines.js'

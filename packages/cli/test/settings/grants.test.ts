@@ -1,6 +1,6 @@
 import { buildProblemAdvice } from '@instar/core'
 import { expect, test } from 'vitest'
-import { classUpgrade, createVersionLog } from '../../../core/test/descriptors.js'
+import { classUpgrade, createVersionLog } from '../../../formats/test/descriptors.js'
 import { describeMissingConfig } from '../../src/install/await-service.js'
 import { listGrants, planGrant, planGrantWithdrawal } from '../../src/settings/grants.js'
 import { container, createProgramReleases } from './programs.js'

@@ -1,4 +1,4 @@
-import type { Program } from '@instar/core'
+import type { Program } from '@instar/formats'
 import type { ProgramRelease } from '../../src/settings/releases.js'
 
 /** Creates a program whose main process is `web`. It has only the fields that the code for settings reads. */

@@ -1,6 +1,6 @@
-import type { Descriptor } from '@instar/core'
+import type { Descriptor } from '@instar/formats'
 import { expect, test } from 'vitest'
-import { classUpgrade, createVersionLog } from '../../../core/test/descriptors.js'
+import { classUpgrade, createVersionLog } from '../../../formats/test/descriptors.js'
 import { selectProgramReleases } from '../../src/settings/releases.js'
 import { program } from './programs.js'
 

@@ -1,4 +1,4 @@
-import { CallError, isRetryable } from '@instar/core'
+import { CallError, isRetryable } from '@instar/formats'
 import type { Method } from '@instar/simulator-runtime'
 import { parseTaggedJson, routeArgumentToHttpRequest, toTaggedJson } from '@instar/simulator-runtime/web'
 import {

@@ -1,4 +1,4 @@
 export { createClient } from './create-client.js'
 export type { FetchClientOptions } from './options.js'
-export { CallError, type CallErrorCode } from '@instar/core'
+export { CallError, type CallErrorCode } from '@instar/formats'
 export type { ClientOf, WatchEvent, WatchOptions } from '@instar/simulator-runtime'

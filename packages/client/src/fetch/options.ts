@@ -1,4 +1,4 @@
-import type { CallError } from '@instar/core'
+import type { CallError } from '@instar/formats'
 
 /** The second argument of `createClient`. */
 export interface FetchClientOptions {

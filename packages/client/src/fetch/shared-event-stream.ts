@@ -2,7 +2,7 @@
 // tab closes its stream. The request lists the watches. When that list changes, the client opens a new stream, so the peer keeps no state
 // for it between requests.
 
-import { CallError, isRetryable } from '@instar/core'
+import { CallError, isRetryable } from '@instar/formats'
 import { subscriptionsPerStreamMax, toTaggedJson, type WatchedQuery } from '@instar/simulator-runtime/web'
 import { createParser, type EventSourceMessage } from 'eventsource-parser'
 import type { FetchClientOptions } from './options.js'

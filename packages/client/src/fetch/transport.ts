@@ -1,4 +1,4 @@
-import { CallError, isCallErrorCode, messageOf } from '@instar/core'
+import { CallError, isCallErrorCode, messageOf } from '@instar/formats'
 import type { Contract } from '@instar/simulator-runtime'
 import { findMethodWithOpaqueSchema, fingerprintContract } from '@instar/simulator-runtime/web'
 import type { FetchClientOptions } from './options.js'

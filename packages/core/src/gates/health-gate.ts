@@ -1,4 +1,19 @@
-import { describePhase, isFailurePhase, type Phase } from '../phase.js'
+import {
+  channelOf,
+  concatSequences,
+  describePhase,
+  embedReasonInSentence,
+  findClassUpgrade,
+  findInstarUpdate,
+  findPeerWhoseFailurePausesRollOut,
+  findSupersedingVersion,
+  formatShortPeerIds,
+  isFailurePhase,
+  type Phase,
+  type Sequence,
+  type SortedList,
+  type VersionLog
+} from '@instar/formats'
 import { hasReachedAbortThreshold } from '../health/evaluate-health.js'
 import type { Now } from '../now.js'
 import { isCheckWaivedByOperator, newestKnownVersion, type PeerState, type VersionProgress } from '../state/state.js'
@@ -12,17 +27,7 @@ import {
   queryRollOutPeers
 } from './peer-queries.js'
 import { resolveTrialHealthPolicy } from '../state/policy.js'
-import {
-  findClassUpgrade,
-  findInstarUpdate,
-  findSupersedingVersion,
-  type VersionLog
-} from '../version-log/version-log.js'
-import { createGateWait, formatShortPeerIds, type Wait } from '../state/wait.js'
-import { embedReasonInSentence } from '../reason.js'
-import { channelOf } from '../version-log/channels.js'
-import { findPeerWhoseFailurePausesRollOut } from '../announcement/announcement.js'
-import { concatSequences, type Sequence, type SortedList } from '../roster/sorted-list.js'
+import { createGateWait, type Wait } from '../state/wait.js'
 
 const untriedPhases: ReadonlySet<Phase> = new Set<Phase>([
   'known',

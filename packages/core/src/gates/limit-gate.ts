@@ -1,3 +1,4 @@
+import { embedReasonInSentence, formatDuration, formatShortPeerIds, type ReasonOrText } from '@instar/formats'
 import { buildSlotView, isOutOfService, isUpdatingInstar, isUpgradeUnfinished } from '../hosting/availability.js'
 import type { Now } from '../now.js'
 import {
@@ -10,14 +11,12 @@ import {
   findSlotBlocker,
   type SlotBlocker
 } from '../roster/slots.js'
-import { createGateWait, formatShortPeerIds, type Wait } from '../state/wait.js'
+import { createGateWait, type Wait } from '../state/wait.js'
 import { effectivePolicy } from '../state/policy.js'
 import { isCheckWaivedByOperator, type PeerState } from '../state/state.js'
 import type { StepContext } from '../state/step-context.js'
-import { formatDuration } from '../format.js'
 import { scheduleOf } from './schedule-gate.js'
 import { isLive } from '../roster/entry.js'
-import { embedReasonInSentence, type ReasonOrText } from '../reason.js'
 
 /**
  * How long a request for permission to go down stays valid. The peer ignores approvals of an older request, because the members that

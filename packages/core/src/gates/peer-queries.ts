@@ -1,4 +1,17 @@
-import { isFailedOrInconclusive, reportsFailure, type Announcement } from '../announcement/announcement.js'
+import {
+  type Announcement,
+  channelOf,
+  findInstarUpdate,
+  hasChannels,
+  isFailedOrInconclusive,
+  isStoppedPhase,
+  omitUndefined,
+  type PastFailure,
+  reportsFailure,
+  type Sequence,
+  SortedList,
+  takesPartInRollOut
+} from '@instar/formats'
 import type { Now } from '../now.js'
 import type { PeerState } from '../state/state.js'
 import { findHistoryConflict } from '../state/history.js'
@@ -11,13 +24,8 @@ import {
   type RosterQueryCache
 } from '../roster/roster-queries.js'
 import { announcesVersionSkip, findAnnouncedProgress, isAdmitted } from '../roster/entry.js'
-import { SortedList, type Sequence } from '../roster/sorted-list.js'
 import { getAnnouncedUpdateProgress } from '../hosting/instar-releases.js'
-import { isStoppedPhase, type PastFailure } from '../phase.js'
-import { findInstarUpdate, hasChannels } from '../version-log/version-log.js'
 import { classNameForInstarUpdates, findRollOutSettingsForClass } from '../state/roll-out-settings.js'
-import { channelOf, takesPartInRollOut } from '../version-log/channels.js'
-import { omitUndefined } from '../primitives/defined.js'
 import type { InconclusiveTrial } from '../health/inconclusive.js'
 
 /** The fraction of the admitted peers that must report a problem to stop an upgrade. Each class is counted separately. */

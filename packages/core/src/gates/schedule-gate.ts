@@ -1,9 +1,27 @@
-import { formatDuration, stripFullStop } from '../format.js'
-import { type Schedule, strategyNeedsApproval } from '../descriptor/schedule.js'
+import {
+  classAtVersion,
+  computeRollOutPosition,
+  concatSequences,
+  findClassUpgrade,
+  findInstarUpdate,
+  formatDuration,
+  formatShortPeerIds,
+  fullTextOf,
+  isFailurePhase,
+  isInMaintenanceWindow,
+  isStoppedPhase,
+  nextWindowOpeningMs,
+  type Reason,
+  type ReasonOrText,
+  type Schedule,
+  serviceTraitsOf,
+  strategyNeedsApproval,
+  stripFullStop,
+  versionEntryOf
+} from '@instar/formats'
 import { isServableBeforeUpgrade } from '../hosting/goal.js'
 import { hasMemberYieldedToThisPeer, needsSignedReplicaGroup } from '../hosting/availability.js'
 import type { Now } from '../now.js'
-import { isFailurePhase, isStoppedPhase } from '../phase.js'
 import { findOperatorRestriction, findOperatorRestrictionOnService } from '../state/stop.js'
 import { effectivePolicy } from '../state/policy.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../state/state.js'
@@ -16,19 +34,13 @@ import {
   type RosterEntry
 } from '../roster/entry.js'
 import { findClassesBlockingUpgrade } from './peer-queries.js'
-import { concatSequences } from '../roster/sorted-list.js'
 import { peerIdListFormat } from '../roster/roster-queries.js'
-import { classAtVersion, findClassUpgrade, findInstarUpdate, versionEntryOf } from '../version-log/version-log.js'
-import { createGateWait, formatShortPeerIds, isBriefWait, type Wait } from '../state/wait.js'
-import { isInMaintenanceWindow, nextWindowOpeningMs } from '../descriptor/maintenance-window.js'
+import { createGateWait, isBriefWait, type Wait } from '../state/wait.js'
 import { isPausedBySchedule, mayBePausedBySchedule } from './health-gate.js'
-import { computeRollOutPosition } from '../roster/roll-out-position.js'
 import { detectRestartLoop } from '../health/crashes.js'
 import { isCheckResultStableFor } from '../state/program-check.js'
-import { fullTextOf, type Reason, type ReasonOrText } from '../reason.js'
 import { findInstallationProgress, findRollOutSettings } from '../state/roll-out-settings.js'
 import { isVersionOfOtherChannel, listVersionsSupersededBy } from '../state/upgrade-path.js'
-import { serviceTraitsOf } from '../service-traits.js'
 
 /**
  * Checks whether the schedule lets this peer upgrade now (§1). There are three main conditions:

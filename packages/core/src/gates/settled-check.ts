@@ -5,9 +5,8 @@
 // peer retries the check until it passes. The program could begin new work while the peer prepares the switch. So the peer checks once more
 // before it stops the program; see `planSwitchPreconditions`.
 
-import { serviceTraitsOf } from '../service-traits.js'
+import { type HostPlan, serviceTraitsOf } from '@instar/formats'
 import { isServiceRestarting } from '../hosting/availability.js'
-import type { HostPlan } from '../host-plan/host-plan.js'
 import type { Now } from '../now.js'
 import type { ProgramCheckOutcome } from '../state/input.js'
 import { nextProgramCheckMonoMs, updateLastProgramCheck } from '../state/program-check.js'

@@ -3,9 +3,7 @@
 // stores, so the peer shares them only if its setting `shareOutput` is on.
 
 import * as z from 'zod'
-import { formatCount } from '../format.js'
-import { describeCountedData, type DataCount } from './data-count.js'
-import { describeFinding, ruleOf } from './findings.js'
+import { type DataCount, describeCountedData, describeFinding, formatCount, ruleOf } from '@instar/formats'
 import { describeOmittedRoutes, type ReplayResult } from './replay.js'
 
 /** The reasons for skipping a replay. Only reasons that are safe to announce to all peers are listed. */

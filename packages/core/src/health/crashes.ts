@@ -1,4 +1,4 @@
-import { createFailureReason, fullTextOf, type Reason } from '../reason.js'
+import { createFailureReason, fullTextOf, type Reason } from '@instar/formats'
 
 /** A version is in a crash loop if it has crashed this many times within this period. */
 export const crashLoopThreshold = { times: 3, withinMs: 10 * 60_000 } as const

@@ -1,11 +1,19 @@
-import { toCallerNameSeenByService } from '../caller-name.js'
-import { formatDuration, shortenPeerId } from '../format.js'
-import type { HealthPolicy } from './policy.js'
+import {
+  appendProcessName,
+  type CallErrorCode,
+  embedReasonInSentence,
+  type FailedCall,
+  formatDuration,
+  fullTextOf,
+  type HealthPolicy,
+  type Reason,
+  type ReasonOrText,
+  shortenPeerId,
+  toCallerNameSeenByService
+} from '@instar/formats'
 import { crashLoopThreshold } from './crashes.js'
 import type { Now } from '../now.js'
 import type { InconclusiveTrial, ResponseStats } from './inconclusive.js'
-import { appendProcessName, embedReasonInSentence, fullTextOf, type Reason, type ReasonOrText } from '../reason.js'
-import type { CallErrorCode, FailedCall } from '../call/call-error.js'
 
 // Evaluates the health of a version that is not committed yet (docs/concepts/health.md). The same rules apply before the upgrade, to the
 // version's simulation object, and afterwards, to the object on trial. The signals are crashes, probes, and the error rates of incoming and

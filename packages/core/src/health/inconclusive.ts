@@ -1,5 +1,4 @@
-import type { Reason } from '../reason.js'
-import { formatDuration } from '../format.js'
+import { formatDuration, type Reason } from '@instar/formats'
 
 // A check ends as passed, failed or inconclusive (docs/concepts/health.md). If it is inconclusive, the peer changes nothing and asks its
 // operator.

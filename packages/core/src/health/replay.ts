@@ -4,8 +4,7 @@
 // For a class, the read requests are calls to its query methods. If the upgrade leaves the state unchanged, the replay first tests that the
 // new class can read stored entries, by passing them to `readEntry`.
 
-import { formatCount } from '../format.js'
-import type { Finding } from './findings.js'
+import { type Finding, formatCount } from '@instar/formats'
 
 /** The reasons why a replay omits a sampled route. Each text continues a phrase such as "2 routes". */
 const omissionTexts = {

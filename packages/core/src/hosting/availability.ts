@@ -1,15 +1,18 @@
 // Determines which groups this peer belongs to, and whether it counts as available in them (§3).
 
-import { serviceTraitsOf } from '../service-traits.js'
-import type { AnnouncedSlotState } from '../announcement/announcement.js'
-import { requiredHealthyDurationMs } from '../descriptor/program.js'
+import {
+  type AnnouncedSlotState,
+  classAtVersion,
+  findClassUpgrade,
+  isSwitchingOrOnTrial,
+  requiredHealthyDurationMs,
+  serviceTraitsOf
+} from '@instar/formats'
 import type { Now } from '../now.js'
-import { isSwitchingOrOnTrial } from '../phase.js'
 import { matchesClassInCertificate, type RosterEntry } from '../roster/entry.js'
 import { type AvailabilityGroupsView, type GroupMemberState, listAvailabilityGroups } from '../roster/slots.js'
 import { isCheckResultStableFor } from '../state/program-check.js'
 import type { PeerState } from '../state/state.js'
-import { classAtVersion, findClassUpgrade } from '../version-log/version-log.js'
 import { currentAndPendingUpgrades } from './programs.js'
 import { detectCrashLoop } from '../health/crashes.js'
 

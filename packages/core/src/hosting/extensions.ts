@@ -1,18 +1,19 @@
 // An extension is an upgrade that only adds to the contract. It has no code for its simulation objects, because the host derives them from
 // the old and the new contract (§7). So the host also needs a module that contains the old contract.
 
-import { isExtension, type ClassUpgrade } from '../descriptor/descriptor.js'
-import type { HostPlan } from '../host-plan/host-plan.js'
-import type { PeerState } from '../state/state.js'
-import { isVersionSkippedByThisPeer, listVersionsSupersededBy } from '../state/upgrade-path.js'
-import { findContractIdAtVersion } from '../version-log/contract-ids.js'
 import {
   classAtVersion,
+  type ClassLineage,
+  type ClassUpgrade,
   findClassUpgrade,
+  findContractIdAtVersion,
+  type HostPlan,
+  isExtension,
   listUpgradePathToVersion,
-  previousVersionOnUpgradePath,
-  type ClassLineage
-} from '../version-log/version-log.js'
+  previousVersionOnUpgradePath
+} from '@instar/formats'
+import type { PeerState } from '../state/state.js'
+import { isVersionSkippedByThisPeer, listVersionsSupersededBy } from '../state/upgrade-path.js'
 
 /**
  * Returns the module from which a host reads the old contract that `version` extends. If possible, this is neither the module of a skipped

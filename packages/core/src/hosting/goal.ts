@@ -1,46 +1,48 @@
-import { classifyCollectionChange } from '../version-log/collections.js'
-import { serviceTraitsOf } from '../service-traits.js'
-import { isSameJson } from '../codec/json.js'
-import { invariant } from '../errors.js'
-import {
-  canSkipUpgradeWhileCatchingUp,
-  type ClassUpgrade,
-  hasOwnMigration,
-  isExtension,
-  upgradeSharesState
-} from '../descriptor/descriptor.js'
-import {
-  type HostPlan,
-  listPlanModules,
-  listPlanPrograms,
-  type ObjectPlan,
-  type ReverseTransformStep,
-  type Rollback,
-  type SimulationPlan,
-  type UpgradeStep
-} from '../host-plan/host-plan.js'
 import {
   buildFutureSimulationChain,
   buildPastSimulationChain,
-  lowestServableVersion,
-  resolvePastSimulationCode
-} from '../host-plan/servable.js'
-import { findCalledContractId, findContractIdAtVersion } from '../version-log/contract-ids.js'
-import {
+  canSkipUpgradeWhileCatchingUp,
   chainIdPrefixOf,
   classAtVersion,
+  classifyCollectionChange,
   type ClassLineage,
+  type ClassUpgrade,
+  findCalledContractId,
   findClassUpgrade,
+  findContractIdAtVersion,
+  hasOwnMigration,
+  type HostPlan,
+  invariant,
+  isExtension,
+  isSameJson,
+  isSwitchingOrOnTrial,
+  isSwitchingPhase,
+  listBaselineMigrationSteps,
+  listIncludedMigrations,
+  listPlanModules,
+  listPlanPrograms,
+  listProgramBundles,
   listUpgradePathToVersion,
+  lowestServableVersion,
+  migrationStepsAtVersion,
+  type ObjectPlan,
+  omitUndefined,
+  type Phase,
   previousVersionOnUpgradePath,
   type ResolvedClass,
+  resolvePastSimulationCode,
+  type ReverseTransformStep,
+  type Rollback,
+  serviceTraitsOf,
+  type SimulationPlan,
+  upgradeSharesState,
+  type UpgradeStep,
   versionEntryOf
-} from '../version-log/version-log.js'
+} from '@instar/formats'
 import { rollbackTargetOf } from '../state/history.js'
 import { findSnapshotRevert } from '../state/stop.js'
 import { findExtensionBaseCode, planLosslessRollback } from './extensions.js'
 import { isSimulationUnloaded } from './probation.js'
-import { isSwitchingOrOnTrial, isSwitchingPhase, type Phase } from '../phase.js'
 import type { DesiredHostVersions } from '../state/host-state.js'
 import {
   isBundleGone,
@@ -49,12 +51,7 @@ import {
   resolveUpgradeCode,
   resolveUpgradeStepCode
 } from './programs.js'
-import { listBaselineMigrationSteps } from '../descriptor/migration-steps.js'
-import { migrationStepsAtVersion } from '../version-log/migration-steps.js'
 import { mayBeMigratingData, type PeerState, type VersionProgress } from '../state/state.js'
-import { omitUndefined } from '../primitives/defined.js'
-import { listProgramBundles } from '../descriptor/program.js'
-import { listIncludedMigrations } from '../version-log/channels.js'
 import { skipsEarlierVersion } from '../state/skips.js'
 import { isVersionSkippedByThisPeer, listVersionsSupersededBy } from '../state/upgrade-path.js'
 

@@ -1,17 +1,19 @@
 // Determines which releases of Instar this peer must store, and how far each peer has got with an update of Instar.
 
-import type { Announcement, AnnouncementContent } from '../announcement/announcement.js'
-import type { InstarUpdate } from '../descriptor/descriptor.js'
 import {
+  type Announcement,
+  type AnnouncementContent,
+  findInstarUpdate,
   firstReleaseOfMinorVersion,
+  type InstarUpdate,
   isLaterRelease,
   isMoreThanOneMinorVersionAhead,
-  satisfiesInstarRequirement
-} from '../descriptor/runtime.js'
+  type Phase,
+  satisfiesInstarRequirement,
+  type VersionLog
+} from '@instar/formats'
 import type { PeerState } from '../state/state.js'
 import { findReasonToStopInstarUpdate } from '../state/stop.js'
-import { findInstarUpdate, type VersionLog } from '../version-log/version-log.js'
-import type { Phase } from '../phase.js'
 
 /** An update of Instar, together with the version number under which it was published. */
 export type PublishedUpdate = InstarUpdate & { readonly version: number }

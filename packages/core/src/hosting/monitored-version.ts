@@ -1,5 +1,4 @@
-import { omitUndefined } from '../primitives/defined.js'
-import { reasonCodeOf, type Reason, type ReasonOrText } from '../reason.js'
+import { classAtVersion, omitUndefined, type Reason, reasonCodeOf, type ReasonOrText } from '@instar/formats'
 import { lowestRunnableVersion } from '../state/history.js'
 import {
   isCheckWaivedByOperator,
@@ -7,7 +6,6 @@ import {
   type PostCommitMonitoring,
   type VersionProgress
 } from '../state/state.js'
-import { classAtVersion } from '../version-log/version-log.js'
 import { describeInconclusiveTrial } from '../health/inconclusive.js'
 import { explainBlockingFindings } from '../state/rehearsal-summary.js'
 

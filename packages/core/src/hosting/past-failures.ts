@@ -2,11 +2,11 @@
 // the peer keeps serving the old version (R8). The peer records the failure for two reasons. The status reports it. And if the simulation
 // object fails again while a repair is on trial, the peer knows that the repair is not to blame.
 
+import { classAtVersion } from '@instar/formats'
 import type { Now } from '../now.js'
 import { lowestRunnableVersion } from '../state/history.js'
 import type { SimulationFault } from '../state/journal-entries.js'
 import type { PeerState } from '../state/state.js'
-import { classAtVersion } from '../version-log/version-log.js'
 
 /**
  * A recorded failure expires if it does not recur within this time. Failures must expire, because a single slow response of another service

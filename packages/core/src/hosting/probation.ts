@@ -1,9 +1,8 @@
-import { crashesToFailTrial, evaluateHealth, type FailedCall } from '../health/evaluate-health.js'
-import { isIntroducingOrAwaitingUpgrade, isSwitchingPhase } from '../phase.js'
+import { type FailedCall, isIntroducingOrAwaitingUpgrade, isSwitchingPhase, type Reason } from '@instar/formats'
+import { crashesToFailTrial, evaluateHealth } from '../health/evaluate-health.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { resolveTrialHealthPolicy } from '../state/policy.js'
 import { setPhase, type StepContext } from '../state/step-context.js'
-import type { Reason } from '../reason.js'
 
 // Monitors the simulation object of a new version, from its loading until the upgrade. The health rules are the same as in the trial. If
 // the version fails, the host unloads it.

@@ -1,33 +1,36 @@
-import { omitUndefined } from '../primitives/defined.js'
-import { hasContainers } from '../descriptor/container.js'
-import { isExtension, type ClassUpgrade } from '../descriptor/descriptor.js'
 import {
   bundleForPlatform,
+  classAtVersion,
+  type ClassLineage,
+  type ClassUpgrade,
   defaultReadyTimeoutMs,
   defaultStopTimeoutMs,
+  findClassUpgrade,
+  findMigrationIntroducedByVersion,
+  hasContainers,
+  type HostPlan,
+  isExtension,
+  isRepairUnreachable,
+  isStoppedPhase,
+  listIncludedMigrations,
   listProgramBundles,
   listSupportedPlatforms,
-  type Program,
-  type ProgramPlan
-} from '../descriptor/program.js'
-import { readyCheckTimeoutMs } from '../health/policy.js'
-import type { HostPlan, ObjectPlan, UpgradeStep } from '../host-plan/host-plan.js'
-import {
-  classAtVersion,
-  findClassUpgrade,
   listUpgradePathToVersion,
-  type ClassLineage,
-  type VersionLog,
   needsNewerInstar,
-  versionEntryOf
-} from '../version-log/version-log.js'
-import type { PeerConfig, Timing } from '../config.js'
-import { isStoppedPhase } from '../phase.js'
+  type ObjectPlan,
+  omitUndefined,
+  type PeerConfig,
+  type Program,
+  type ProgramPlan,
+  readyCheckTimeoutMs,
+  type Timing,
+  type UpgradeStep,
+  versionEntryOf,
+  type VersionLog
+} from '@instar/formats'
 import { findRemovedFeatureNeededByVersion } from '../state/history.js'
 import type { PeerState } from '../state/state.js'
-import { findMigrationIntroducedByVersion, listIncludedMigrations } from '../version-log/channels.js'
 import { findExtensionBaseCode } from './extensions.js'
-import { isRepairUnreachable } from '../version-log/layout.js'
 import { planMigrationStepsForPeer } from '../state/applied-migration-steps.js'
 import type { Wait } from '../state/wait.js'
 import { committedInstarRelease } from './instar-releases.js'

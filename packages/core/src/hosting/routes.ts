@@ -1,18 +1,26 @@
-import { isRevisionServedByTemporaryCode } from '../call/call-error.js'
-import { chainIdPrefixOf, classAtVersion, type ClassLineage, type VersionLog } from '../version-log/version-log.js'
+import {
+  chainIdPrefixOf,
+  classAtVersion,
+  type ClassLineage,
+  comparePhases,
+  findContractIdAtVersion,
+  hasContractOfSupersededVersion,
+  isFailurePhase,
+  isRevisionServedByTemporaryCode,
+  isSwitchingOrOnTrial,
+  omitUndefined,
+  publicTextOf,
+  type VersionLog
+} from '@instar/formats'
 import { findDivergedVersion, wasVersionSkipped } from '../state/history.js'
 import { isSimulationUnloaded } from './probation.js'
 import { findReasonNotToLoadCode } from '../state/stop.js'
-import { comparePhases, isFailurePhase, isSwitchingOrOnTrial } from '../phase.js'
 import { newestKnownVersion, type PeerState } from '../state/state.js'
-import { omitUndefined } from '../primitives/defined.js'
-import { publicTextOf } from '../reason.js'
 import {
   findSupersedingVersionInOwnChannel,
   isVersionOfOtherChannel,
   isVersionSkippedByThisPeer
 } from '../state/upgrade-path.js'
-import { findContractIdAtVersion, hasContractOfSupersededVersion } from '../version-log/contract-ids.js'
 
 /** How the peer handles calls at one version (R2, R3). */
 export interface VersionRoute {

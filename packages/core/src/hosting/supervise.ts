@@ -1,10 +1,9 @@
+import { embedReasonInSentence, isStoppedPhase, isSwitchingPhase, type Phase, type Reason } from '@instar/formats'
 import { computeHostGoal } from './goal.js'
 import type { DesiredHostVersions } from '../state/host-state.js'
-import { isStoppedPhase, isSwitchingPhase, type Phase } from '../phase.js'
 import type { PeerState } from '../state/state.js'
 import { detectRestartLoop, isStableSinceLastCrash, restartLoopThreshold } from '../health/crashes.js'
 import { setPhase, wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
-import { embedReasonInSentence, type Reason } from '../reason.js'
 import type { Wait } from '../state/wait.js'
 
 /** Resets the crash count after the host has run long enough without a crash. */

@@ -1,23 +1,29 @@
 import {
   announcedLoadMax,
-  awaitedPeersPerVersionMax,
-  buildAnnouncedReasonFields,
-  isFailedOrInconclusive,
-  pastFailuresPerAnnouncementMax,
-  reasonCharactersMax,
-  updatesPerAnnouncementMax,
   type Announcement,
   type AnnouncementContent,
-  type ReasonFormatter
-} from '../announcement/announcement.js'
-import { isSameJson } from '../codec/json.js'
-import { chainIdPrefixOf, classAtVersion, findSupersedingVersion } from '../version-log/version-log.js'
+  awaitedPeersPerVersionMax,
+  buildAnnouncedReasonFields,
+  chainIdPrefixOf,
+  classAtVersion,
+  findSupersedingVersion,
+  fullTextOf,
+  isFailedOrInconclusive,
+  isSameJson,
+  isStoppedPhase,
+  omitUndefined,
+  pastFailuresPerAnnouncementMax,
+  type Phase,
+  publicTextOf,
+  reasonCharactersMax,
+  type ReasonFormatter,
+  takeFirst,
+  updatesPerAnnouncementMax
+} from '@instar/formats'
 import { findDivergedVersion, lowestRunnableVersion } from '../state/history.js'
-import { omitUndefined } from '../primitives/defined.js'
 import type { Now } from '../now.js'
 import { effectivePolicy, resolveTrialHealthPolicy } from '../state/policy.js'
 import { buildAnnouncementFieldsAboutResume } from '../gates/peer-queries.js'
-import { isStoppedPhase, type Phase } from '../phase.js'
 import { servedVersionRange } from '../hosting/routes.js'
 import { hasJoined, type PeerState, type VersionProgress } from '../state/state.js'
 import { describeCrashLoop, detectCrashLoop } from '../health/crashes.js'
@@ -34,7 +40,6 @@ import { findTestCoverageOfRunningVersion } from '../state/running-coverage.js'
 import { encodeCoverageAsLetters } from '../health/coverage.js'
 import { areOldAndNewVersionsDown } from '../hosting/supervise.js'
 import { isUpdateBlocked } from './progress/update-progress.js'
-import { fullTextOf, publicTextOf } from '../reason.js'
 import { encodeAppliedOptionalSteps } from '../state/applied-migration-steps.js'
 import { noServiceClassName } from '../roster/entry.js'
 import {
@@ -46,7 +51,6 @@ import { createSkipReason } from '../state/skips.js'
 import { explainBlockingFindings } from '../state/rehearsal-summary.js'
 import { committedInstarRelease } from '../hosting/instar-releases.js'
 import { isWaitCode } from '../problems/advice.js'
-import { takeFirst } from '../roster/sorted-list.js'
 import { explainPhase, findWait } from './find-wait.js'
 import { isUpgradeBlockedLocally } from './local-blockers.js'
 

@@ -1,7 +1,17 @@
-import { computeBackoffMs } from '../config.js'
-import { endpointsOf, listensAtEndpoint, listProgramProcesses } from '../descriptor/program.js'
-import type { HostPlan } from '../host-plan/host-plan.js'
-import type { Reason } from '../reason.js'
+import {
+  classAtVersion,
+  type ClassLineage,
+  computeBackoffMs,
+  endpointsOf,
+  findClassUpgrade,
+  type HostPlan,
+  isIntroducedPhase,
+  isSwitchingPhase,
+  listensAtEndpoint,
+  listProgramProcesses,
+  listUpgradePathToVersion,
+  type Reason
+} from '@instar/formats'
 import type { CoreEvent, HostExitedEvent } from '../state/input.js'
 import { failIntroduction, handleSimulationCrash } from '../hosting/probation.js'
 import { recordHostCrash } from '../hosting/supervise.js'
@@ -10,17 +20,10 @@ import { endFirstStart } from './trial/first-start.js'
 import { recordTrialCrash, restartStablePeriod } from './trial/health-signals.js'
 import { beginRollback } from './trial/rollback.js'
 import { setPhase, type StepContext } from '../state/step-context.js'
-import {
-  classAtVersion,
-  findClassUpgrade,
-  listUpgradePathToVersion,
-  type ClassLineage
-} from '../version-log/version-log.js'
 import { recordSimulationFault, recordVersionUse, retireVersionsBelow } from './retire/retire.js'
 import { lowestRunnableVersion, wasVersionSkipped } from '../state/history.js'
 import { findSimulationFault } from '../hosting/past-failures.js'
 import { listVersionsSupersededBy } from '../state/upgrade-path.js'
-import { isIntroducedPhase, isSwitchingPhase } from '../phase.js'
 import type { PeerState } from '../state/state.js'
 
 /** Handles an unexpected exit of the running host: plans the restart, and counts a crash against the code that has caused it. */

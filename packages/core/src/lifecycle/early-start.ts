@@ -2,9 +2,8 @@
 // decide wrongly from an incomplete roster (§11). The peer can still start its service early, exactly as it ran before, because that needs
 // no decision.
 
-import type { HostPlan } from '../host-plan/host-plan.js'
+import { type HostPlan, isSwitchingPhase } from '@instar/formats'
 import { buildHostPlan, computeHostGoal, listPlanBundles } from '../hosting/goal.js'
-import { isSwitchingPhase } from '../phase.js'
 import { findHistoryConflict } from '../state/history.js'
 import type { PeerState } from '../state/state.js'
 import { findReasonToStopVersion } from '../state/stop.js'

@@ -1,12 +1,11 @@
 // Answers why a version does not advance (R18). Announcements, the status, `instar why` and the advice only format this answer.
 
+import { embedReasonInSentence, fullTextOf, isFailurePhase, isSwitchingPhase, type ReasonOrText } from '@instar/formats'
 import { computeHostGoal, nextUpgradeVersion } from '../hosting/goal.js'
 import { areOldAndNewVersionsDown } from '../hosting/supervise.js'
 import type { Now } from '../now.js'
-import { isFailurePhase, isSwitchingPhase } from '../phase.js'
 import { explainBlockByEarlierVersion, findApprovalBlocker } from '../problems/command-blockers.js'
 import { isReadyToUpgrade } from '../problems/problems.js'
-import { embedReasonInSentence, fullTextOf, type ReasonOrText } from '../reason.js'
 import { createSkipReason } from '../state/skips.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { describeDivergence, findReasonToStopVersion } from '../state/stop.js'

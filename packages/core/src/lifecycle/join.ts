@@ -1,26 +1,27 @@
-import { findFirstDivergentVersion, listMatchingPeers, peerShareToBlockUpgrade } from '../gates/peer-queries.js'
-import { classKey } from '../roster/roster-queries.js'
-import { hasService, noServiceClassName, type RosterEntry } from '../roster/entry.js'
-import type { SortedList } from '../roster/sorted-list.js'
 import {
   chainIdPrefixOf,
+  channelOf,
   classesAtVersion,
+  type ClassLineage,
+  findCalledContractId,
   findClassLineage,
+  findContractIdAtVersion,
   findFirstUnsupportedVersion,
   findInstarUpdate,
   listUpgradePathToVersion,
   newestVersionInChannel,
-  type ClassLineage,
+  type SortedList,
   type VersionLog
-} from '../version-log/version-log.js'
-import { findCalledContractId, findContractIdAtVersion } from '../version-log/contract-ids.js'
+} from '@instar/formats'
+import { findFirstDivergentVersion, listMatchingPeers, peerShareToBlockUpgrade } from '../gates/peer-queries.js'
+import { classKey } from '../roster/roster-queries.js'
+import { hasService, noServiceClassName, type RosterEntry } from '../roster/entry.js'
 import { trackNewVersions } from '../state/history.js'
 import type { Now } from '../now.js'
 import { findHaltOrFork, findOperatorRestrictionOnService, needsOperatorConsent } from '../state/stop.js'
 import { hasJoined, newestKnownVersion, type PeerState } from '../state/state.js'
 import { wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
 import { isOffUpgradePath, isVersionOfOtherChannel, selectChannelToJoin } from '../state/upgrade-path.js'
-import { channelOf } from '../version-log/channels.js'
 
 /**
  * Joins the network when the peer starts for the first time (§14). The peer begins at the newest version that most other peers have

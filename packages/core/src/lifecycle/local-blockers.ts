@@ -1,12 +1,11 @@
+import { findClassUpgrade, isFailurePhase } from '@instar/formats'
 import { isSwitchBlockedLocally } from '../gates/schedule-gate.js'
 import { findInconclusiveReason, shouldAnnounceRehearsalRegression } from '../hosting/monitored-version.js'
 import { findUnrunnableVersion, listRequiredBundles } from '../hosting/programs.js'
 import type { Now } from '../now.js'
-import { isFailurePhase } from '../phase.js'
 import { isReadyToUpgrade } from '../problems/problems.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { findReasonNotToLoadCode } from '../state/stop.js'
-import { findClassUpgrade } from '../version-log/version-log.js'
 import { isDownloadStalled } from './introduce/bundles.js'
 
 /**

@@ -4,7 +4,7 @@
 // If no peer has the code, the peer gives it up and upgrades directly, as it does in a crash loop. That has a risk for a service that still
 // runs, because the old version cannot start again. So a serving peer does it only for a repair, or after its operator's approval.
 
-import { listVersionBundles } from '../descriptor/descriptor.js'
+import { createFailureReason, listVersionBundles } from '@instar/formats'
 import { lacksScheduleApproval, scheduleOf } from '../gates/schedule-gate.js'
 import { buildHostPlan, buildUpgradePlan, computeHostGoal, listPlanBundles } from '../hosting/goal.js'
 import {
@@ -15,7 +15,6 @@ import {
 } from '../hosting/programs.js'
 import { isInRestartLoop } from '../hosting/supervise.js'
 import type { Now } from '../now.js'
-import { createFailureReason } from '../reason.js'
 import { lowestRunnableVersion } from '../state/history.js'
 import { isCheckWaivedByOperator, type BundleDownloadState, type PeerState } from '../state/state.js'
 import { initialRetryState, type StepContext } from '../state/step-context.js'

@@ -1,5 +1,19 @@
-import { previousVersionInChannel } from '../descriptor/source-versions.js'
-import { chainIdPrefixOf, findClassUpgrade, findInstarUpdate, versionEntryOf } from '../version-log/version-log.js'
+import {
+  chainIdPrefixOf,
+  findClassUpgrade,
+  findInstarUpdate,
+  isFailurePhase,
+  isRevertibleToVersion,
+  isStoppedPhase,
+  isSwitchingOrOnTrial,
+  isSwitchingPhase,
+  lowestServableVersion,
+  omitUndefined,
+  type Phase,
+  previousVersionInChannel,
+  type Reason,
+  versionEntryOf
+} from '@instar/formats'
 import type { JournalEntry, OperatorCommand } from '../state/journal-entries.js'
 import { buildAnnouncementFieldsAboutResume } from '../gates/peer-queries.js'
 import { areOldAndNewVersionsDown, resetCrashCounts } from '../hosting/supervise.js'
@@ -13,7 +27,6 @@ import {
   resetVersionProgress,
   rollbackTargetOf
 } from '../state/history.js'
-import { isFailurePhase, isStoppedPhase, isSwitchingOrOnTrial, isSwitchingPhase, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import {
   describeRejectedDescriptor,
@@ -42,7 +55,6 @@ import {
   setPhase,
   type StepContext
 } from '../state/step-context.js'
-import { omitUndefined } from '../primitives/defined.js'
 import { acceptRehearsalFindings } from '../state/rehearsal-findings.js'
 import { findInstallationProgress, isNotYetInstalled } from '../state/roll-out-settings.js'
 import { ensureUpdateProgress, resumeUpdate, toUpdateEntry } from './progress/update-progress.js'
@@ -50,11 +62,8 @@ import { areVersionSkipsFrozen, planVersionSkips } from '../state/skips.js'
 import { findOperatorPolicyWait, lacksScheduleApproval } from '../gates/schedule-gate.js'
 import { findSlotWait, requestSlot } from '../gates/limit-gate.js'
 import { findTrustWait } from '../gates/trust-gate.js'
-import { lowestServableVersion } from '../host-plan/servable.js'
-import { isRevertibleToVersion } from '../version-log/layout.js'
 import { nextUpgradeVersion } from '../hosting/goal.js'
 import { retireVersionsBelow } from './retire/retire.js'
-import type { Reason } from '../reason.js'
 import { isRollOutPaused } from '../gates/health-gate.js'
 import { setHoldOnAllVersions } from '../state/policy.js'
 import { toWaitOfOtherStep, type Wait } from '../state/wait.js'

@@ -1,6 +1,5 @@
-import { selectDecisionRelevantFields } from '../announcement/announcement.js'
+import { isSameJson, selectDecisionRelevantFields } from '@instar/formats'
 import { isLive, silentSinceMonoMs, type RosterEntry } from '../roster/entry.js'
-import { isSameJson } from '../codec/json.js'
 import type { CoreEvent } from '../state/input.js'
 import { canRunLifecycleRules } from '../state/state.js'
 import { wakeAtWallClockTime, type StepContext } from '../state/step-context.js'

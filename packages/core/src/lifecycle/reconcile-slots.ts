@@ -2,10 +2,7 @@
 // This file applies the rules of roster/slots.ts to this peer. It checks the health of the peer's program, requests slots for this peer,
 // and grants slots to other members.
 
-import { serviceTraitsOf } from '../service-traits.js'
-import { sha256Hex } from '../codec/hash.js'
-import { omitUndefined } from '../primitives/defined.js'
-import { requiredHealthyDurationMs } from '../descriptor/program.js'
+import { omitUndefined, requiredHealthyDurationMs, serviceTraitsOf, sha256Hex } from '@instar/formats'
 import { findWaitRequiredOfLastMember, listMembersNotUpgraded, slotRequestTtlMs } from '../gates/limit-gate.js'
 import { nextUpgradeVersion } from '../hosting/goal.js'
 import { buildSlotView, isServiceRestarting } from '../hosting/availability.js'

@@ -1,12 +1,18 @@
-import type { JournalEntry } from '../state/journal-entries.js'
-import { fromStoredTestResults, toStoredTestResults } from '../state/legacy-findings.js'
 import {
   chainIdPrefixOf,
   classAtVersion,
-  findClassUpgrade,
   type ClassLineage,
+  findClassUpgrade,
+  fromStoredReason,
+  fullTextOf,
+  isSwitchingPhase,
+  omitUndefined,
+  serviceTraitsOf,
+  toStoredReason,
   type VersionLog
-} from '../version-log/version-log.js'
+} from '@instar/formats'
+import type { JournalEntry } from '../state/journal-entries.js'
+import { fromStoredTestResults, toStoredTestResults } from '../state/legacy-findings.js'
 import { restoreUpdates, toUpdateEntry } from './progress/update-progress.js'
 import { recordRollback, recordUpgradeTo } from './upgrade/record-upgrade.js'
 import { findVersionLogMatchingJournal, refreshPeerLineage, rollbackTargetOf } from '../state/history.js'
@@ -17,10 +23,8 @@ import { discardCommandsBeforeJoin } from './join.js'
 import { abortStateRestore, completeStateRestore } from './retire/clean.js'
 import { applyJournalEntryToHolds, holdsToJournalEntries } from '../state/stop.js'
 import { applyResumeEntry, storeOperatorCommand } from './orders.js'
-import { isSwitchingPhase } from '../phase.js'
 import { restoreIdleTimeFromJournal, toIdleTimeJournalEntry } from './retire/retire.js'
 import { approvalCommands, type PeerState, type VersionProgress } from '../state/state.js'
-import { serviceTraitsOf } from '../service-traits.js'
 import {
   assumeFirstStartInterrupted,
   closeUpgradeAttempt,
@@ -44,9 +48,7 @@ import {
   setPhase,
   type StepContext
 } from '../state/step-context.js'
-import { fromStoredReason, fullTextOf, toStoredReason } from '../reason.js'
 import { noServiceClassName } from '../roster/entry.js'
-import { omitUndefined } from '../primitives/defined.js'
 
 /**
  * Starts a peer: rebuilds its state from the journal, and compares it with the state database (§11). The next step depends on the last

@@ -1,5 +1,4 @@
-import { listFailedOrInconclusiveVersions } from '../announcement/announcement.js'
-import { invariant } from '../errors.js'
+import { invariant, listFailedOrInconclusiveVersions } from '@instar/formats'
 import { refreshPeerQueryCache } from '../gates/peer-queries.js'
 import { recordSettledCheck, retryFailedSettledCheck } from '../gates/settled-check.js'
 import { maybeAnnounce } from './announce.js'

@@ -2,14 +2,22 @@
 // promise C of docs/internals/rules.md: no wait is silent.
 // A new wait that needs a person gets a row here. Its rule returns the row's code in a `Wait`.
 
-import { listRequiredGrants } from '../descriptor/container.js'
-import { comparePhases, describePhase, type Phase } from '../phase.js'
-import { fullTextOf, type ReasonOrText } from '../reason.js'
-import { formatShortPeerIds, type ProblemWaitCode } from '../state/wait.js'
-import { findInstarUpdate, type VersionLog } from '../version-log/version-log.js'
-import { shortenPeerId, stripFullStop } from '../format.js'
-import { omitUndefined } from '../primitives/defined.js'
-import { isRevertibleToSnapshot } from '../version-log/layout.js'
+import {
+  comparePhases,
+  describePhase,
+  findInstarUpdate,
+  formatShortPeerIds,
+  fullTextOf,
+  isRevertibleToSnapshot,
+  listRequiredGrants,
+  omitUndefined,
+  type Phase,
+  type ReasonOrText,
+  shortenPeerId,
+  stripFullStop,
+  type VersionLog
+} from '@instar/formats'
+import type { ProblemWaitCode } from '../state/wait.js'
 
 /** The kind of a problem. Peers send the codes of waits to each other in the announcement field `needs`, so those codes must not be renamed. */
 export type ProblemCode = keyof typeof problemDefinitions

@@ -2,13 +2,26 @@
 // So an operator can approve a version before its download, its wave or its maintenance window.
 
 import {
+  classAtVersion,
+  describePhase,
+  embedReasonInSentence,
+  findClassUpgrade,
+  findInstarUpdate,
+  findSupersedingVersion,
+  isFailurePhase,
+  isRevertHalt,
+  isStoppedPhase,
+  isSwitchingPhase,
+  publicTextOf,
+  type ReasonOrText,
+  stripFullStop
+} from '@instar/formats'
+import {
   findFailureAfterCommit,
   findInconclusiveReason,
   hasRehearsalFoundRegression
 } from '../hosting/monitored-version.js'
 import { findUpdateStop, listPendingUpdates } from '../hosting/instar-releases.js'
-import { describePhase, isFailurePhase, isStoppedPhase, isSwitchingPhase } from '../phase.js'
-import { embedReasonInSentence, publicTextOf, type ReasonOrText } from '../reason.js'
 import { lowestRunnableVersion, rollbackTargetOf } from '../state/history.js'
 import {
   findHaltOfServiceVersion,
@@ -24,12 +37,6 @@ import {
 import { effectivePolicy } from '../state/policy.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import {
-  classAtVersion,
-  findClassUpgrade,
-  findInstarUpdate,
-  findSupersedingVersion
-} from '../version-log/version-log.js'
-import {
   findSupersedingVersionInOwnChannel,
   followedChannel,
   isOffUpgradePath,
@@ -38,9 +45,7 @@ import {
 } from '../state/upgrade-path.js'
 import { areVersionSkipsFrozen, createSkipReason, planVersionSkips } from '../state/skips.js'
 import { planMigrationStepsForPeer } from '../state/applied-migration-steps.js'
-import { stripFullStop } from '../format.js'
 import { buildProblemAdvice, isLocalBlockerCode, type OperatorCommandKind, type Problem } from './advice.js'
-import { isRevertHalt } from '../legacy-messages.js'
 import { listAnnouncedProblems, toInconclusiveProblemCode } from './problems.js'
 import type { Wait } from '../state/wait.js'
 

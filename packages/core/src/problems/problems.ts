@@ -1,7 +1,14 @@
 // Finds the failures and the inconclusive results that keep a version from advancing, and reads the problems that peers announce.
 // `advice.ts` has their messages.
 
-import { reportsFailure, type Announcement } from '../announcement/announcement.js'
+import {
+  type Announcement,
+  classAtVersion,
+  describePhase,
+  isFailurePhase,
+  reportsFailure,
+  serviceTraitsOf
+} from '@instar/formats'
 import { describeCrashLoop, detectCrashLoop } from '../health/crashes.js'
 import { hasAbandonedRollback } from '../hosting/goal.js'
 import {
@@ -12,11 +19,8 @@ import {
 } from '../hosting/monitored-version.js'
 import { findFaultThatRetiredVersion, findSimulationFault } from '../hosting/past-failures.js'
 import type { Now } from '../now.js'
-import { describePhase, isFailurePhase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { findHaltOrFork } from '../state/stop.js'
-import { serviceTraitsOf } from '../service-traits.js'
-import { classAtVersion } from '../version-log/version-log.js'
 import { isWaitCode, type Problem, type ProblemCode } from './advice.js'
 
 type OptionalProblem = Omit<Problem, 'version'> | undefined

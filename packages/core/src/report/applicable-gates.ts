@@ -1,3 +1,4 @@
+import { findClassUpgrade, isFailurePhase, type Phase } from '@instar/formats'
 import { findHealthWait } from '../gates/health-gate.js'
 import { findGroupLimitWait, findGroupLimitWaitForInstarUpdate } from '../gates/limit-gate.js'
 import { findScheduleWait } from '../gates/schedule-gate.js'
@@ -6,11 +7,9 @@ import { findLoadingWaveWait } from '../lifecycle/introduce/introduce.js'
 import { listPeersAwaitedBySchedule } from '../lifecycle/schedule/schedule-inputs.js'
 import { findCatchUpWait } from '../lifecycle/upgrade/catch-up.js'
 import type { Now } from '../now.js'
-import { isFailurePhase, type Phase } from '../phase.js'
 import { isNotYetInstalled } from '../state/roll-out-settings.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import type { GateName, Wait } from '../state/wait.js'
-import { findClassUpgrade } from '../version-log/version-log.js'
 
 /** A gate, with its wait if it is closed. */
 export interface NamedGate {

@@ -1,6 +1,5 @@
+import { type Finding, isBlockingFinding, toVersionState } from '@instar/formats'
 import { findDowntimeWait, lacksScheduleApproval } from '../gates/schedule-gate.js'
-import { type Finding, isBlockingFinding } from '../health/findings.js'
-import { toVersionState } from '../phase.js'
 import { findOperatorCommandBlocker } from '../problems/command-blockers.js'
 import { findRollOutSettings, isNotYetInstalled } from '../state/roll-out-settings.js'
 import type { PeerState, VersionProgress } from '../state/state.js'

@@ -1,5 +1,5 @@
+import { comparePhases, publicTextOf, toIsoTime } from '@instar/formats'
 import type { Now } from '../now.js'
-import { comparePhases } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { isRollOutPaused } from '../gates/health-gate.js'
 import {
@@ -9,9 +9,7 @@ import {
   lacksScheduleApproval
 } from '../gates/schedule-gate.js'
 import { findInconclusiveReason } from '../hosting/monitored-version.js'
-import { publicTextOf } from '../reason.js'
 import { findRollOutSettings, isNotYetInstalled } from '../state/roll-out-settings.js'
-import { toIsoTime } from '../codec/iso-time.js'
 import type { Problem } from '../problems/advice.js'
 import { isReadyToUpgrade } from '../problems/problems.js'
 import { isBriefWait, type Wait } from '../state/wait.js'

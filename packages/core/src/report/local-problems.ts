@@ -1,9 +1,9 @@
 // Lists the problems of this peer. Every wait is a problem, except for waits that end by themselves and waits that an operator or a
 // schedule has chosen (promise C of docs/internals/rules.md).
 
+import { isStoppedPhase } from '@instar/formats'
 import { findWait } from '../lifecycle/find-wait.js'
 import type { Now } from '../now.js'
-import { isStoppedPhase } from '../phase.js'
 import { isWaitCode, type Problem } from '../problems/advice.js'
 import { listServiceProblems, listVersionProblems } from '../problems/problems.js'
 import type { PeerState } from '../state/state.js'

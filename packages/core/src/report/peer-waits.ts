@@ -1,9 +1,8 @@
+import { comparePhases, findClassUpgrade, isSwitchingOrOnTrial } from '@instar/formats'
 import { nextUpgradeVersion } from '../hosting/goal.js'
 import type { Now } from '../now.js'
-import { comparePhases, isSwitchingOrOnTrial } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { announcesBlockedUpgrade, findAnnouncedPhase, isLive, isReachable, type RosterEntry } from '../roster/entry.js'
-import { findClassUpgrade } from '../version-log/version-log.js'
 import { findWait } from '../lifecycle/find-wait.js'
 import { effectiveDeadlineMs } from '../gates/schedule-gate.js'
 

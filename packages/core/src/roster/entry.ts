@@ -1,9 +1,13 @@
-import type { AnnouncedProgress, Announcement } from '../announcement/announcement.js'
-import type { PeerWithRollOutPosition } from './roll-out-position.js'
+import {
+  type AnnouncedProgress,
+  type Announcement,
+  findClassLineage,
+  type PeerWithRollOutPosition,
+  type Phase,
+  toIsoTime,
+  type VersionLog
+} from '@instar/formats'
 import type { Now } from '../now.js'
-import type { Phase } from '../phase.js'
-import { findClassLineage, type VersionLog } from '../version-log/version-log.js'
-import { toIsoTime } from '../codec/iso-time.js'
 
 /** This peer's record of another peer: its newest announcement, its liveness and its admission. */
 export interface RosterEntry {

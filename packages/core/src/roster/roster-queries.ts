@@ -1,11 +1,16 @@
-import { isSameJson } from '../codec/json.js'
-import { SortedList } from './sorted-list.js'
+import {
+  type Announcement,
+  type ClassLineage,
+  findClassLineage,
+  isSameJson,
+  type PeerConfig,
+  type PeerWithRollOutPosition,
+  SortedList,
+  toPeerWithRollOutPosition,
+  type VersionLog
+} from '@instar/formats'
 import type { Now } from '../now.js'
 import { isAdmitted, isReachable, type RosterEntry } from './entry.js'
-import type { Announcement } from '../announcement/announcement.js'
-import { toPeerWithRollOutPosition, type PeerWithRollOutPosition } from './roll-out-position.js'
-import type { PeerConfig } from '../config.js'
-import { type ClassLineage, findClassLineage, type VersionLog } from '../version-log/version-log.js'
 
 /**
  * The part of this peer's state that roster queries need to classify other peers. It seldom changes. After each change, the queries must

@@ -1,6 +1,5 @@
-import { isSameJson } from '../codec/json.js'
+import { type Announcement, isSameJson, listFailedOrInconclusiveVersions, SortedList } from '@instar/formats'
 import type { Now } from '../now.js'
-import { listFailedOrInconclusiveVersions, type Announcement } from '../announcement/announcement.js'
 import {
   isLive,
   isNewerAnnouncement,
@@ -15,7 +14,6 @@ import {
   RosterQueryCache,
   type RosterQueryContext
 } from './roster-queries.js'
-import { SortedList } from './sorted-list.js'
 
 // The roster holds this peer's records of all other peers. Lifecycle rules do not scan it. They run queries (peer-queries.ts), whose
 // results the roster caches and updates incrementally (decision 17). Three things can change a result:

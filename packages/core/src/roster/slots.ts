@@ -11,8 +11,7 @@
 // members can have granted that request, so the member cannot have had a slot. This proof relies on no clock, no stored data and no order
 // of messages.
 
-import { groupsPerPeerMax, slotGrantsPerMemberMax, type AnnouncedSlotState } from '../announcement/announcement.js'
-import { sha256Hex } from '../codec/hash.js'
+import { type AnnouncedSlotState, groupsPerPeerMax, sha256Hex, slotGrantsPerMemberMax } from '@instar/formats'
 
 /** A group of members, of which at most `limit` may be down at the same time. */
 export interface AvailabilityGroup {

@@ -1,17 +1,20 @@
 // Determines which migration steps have run on this peer's data, and which ones an upgrade still has to run.
 
-import type { Announcement } from '../announcement/announcement.js'
-import { listBaselineMigrationSteps, sortMigrationStepNames } from '../descriptor/migration-steps.js'
-import { migrationStepsAtVersion, planMigrationSteps, type MigrationStepPlan } from '../version-log/migration-steps.js'
 import {
+  type Announcement,
   findClassLineage,
   findClassUpgrade,
+  listBaselineMigrationSteps,
   listUpgradePathToVersion,
+  type MigrationStepPlan,
+  migrationStepsAtVersion,
+  planMigrationSteps,
+  serviceTraitsOf,
+  sortMigrationStepNames,
   type VersionLog
-} from '../version-log/version-log.js'
+} from '@instar/formats'
 import type { PeerState } from './state.js'
 import { isVersionSkippedByThisPeer } from './upgrade-path.js'
-import { serviceTraitsOf } from '../service-traits.js'
 
 /**
  * Returns the migration steps that have run on this peer's data. The peer stores this list from the first release that has steps. Until

@@ -1,10 +1,12 @@
-import type { DataCountRequest } from '../health/data-count.js'
-import type { AnnouncementContent } from '../announcement/announcement.js'
-import type { Program } from '../descriptor/program.js'
-import type { Schedule } from '../descriptor/schedule.js'
-import type { ScheduleInputs } from './schedule-inputs.js'
-import type { HostPlan } from '../host-plan/host-plan.js'
-import type { CodeRef } from '../descriptor/fields.js'
+import type {
+  AnnouncementContent,
+  CodeRef,
+  DataCountRequest,
+  HostPlan,
+  Program,
+  Schedule,
+  ScheduleInputs
+} from '@instar/formats'
 import type { JournalEntry } from './journal-entries.js'
 import type { SwitchPurpose } from './host-state.js'
 import type { RollbackTestPlans } from './rehearsal-summary.js'

@@ -1,20 +1,25 @@
-import type { VersionRef } from '../announcement/announcement.js'
-import { descriptorHash, type Descriptor } from '../descriptor/descriptor.js'
-import type { JournalEntry } from './journal-entries.js'
 import {
   appendVersion,
   chainIdPrefixOf,
   classAtVersion,
-  computeChainId,
-  findClassUpgrade,
-  findSupersedingVersion,
-  listUpgradePathToVersion,
-  previousVersionOnUpgradePath,
   type ClassLineage,
+  computeChainId,
+  type Descriptor,
+  descriptorHash,
+  findClassUpgrade,
+  findRemovedFeature,
+  findSupersedingVersion,
+  isSwitchingPhase,
+  listUpgradePathToVersion,
+  omitUndefined,
+  type Phase,
+  previousVersionOnUpgradePath,
+  type RemovedFeature,
   type VersionEntry,
-  type VersionLog
-} from '../version-log/version-log.js'
-import { isSwitchingPhase, type Phase } from '../phase.js'
+  type VersionLog,
+  type VersionRef
+} from '@instar/formats'
+import type { JournalEntry } from './journal-entries.js'
 import type { PeerState, VersionProgress } from './state.js'
 import {
   createPeerWaitTimes,
@@ -23,9 +28,7 @@ import {
   setPhase,
   type StepContext
 } from './step-context.js'
-import { omitUndefined } from '../primitives/defined.js'
 import { buildChannelField, isVersionSkippedByThisPeer, usesChannels } from './upgrade-path.js'
-import { findRemovedFeature, type RemovedFeature } from '../descriptor/removed-features.js'
 
 // A peer keeps two version histories, because authors can fork a version by signing two descriptors for it (§6). `log` is the peer's own
 // history, which always contains the running version. `trusted` is the network's history. They differ if the root key holders reject a

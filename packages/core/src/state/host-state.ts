@@ -1,7 +1,5 @@
+import type { CodeRef, HostPlan, Reason, SwitchStage } from '@instar/formats'
 import type { CrashCounts } from '../health/crashes.js'
-import type { CodeRef } from '../descriptor/fields.js'
-import type { HostPlan, SwitchStage } from '../host-plan/host-plan.js'
-import type { Reason } from '../reason.js'
 
 /**
  * The versions that the host process must serve. `object` is the version that the service's object runs. `low` and `high` are the lowest

@@ -1,19 +1,26 @@
-import type { Announcement, VersionRef } from '../announcement/announcement.js'
-import type { Descriptor } from '../descriptor/descriptor.js'
-import type { CodeRef } from '../descriptor/fields.js'
-import type { ScheduleDecision } from './schedule-inputs.js'
-import type { StateMeta, SwitchStage } from '../host-plan/host-plan.js'
+import type {
+  Announcement,
+  CodeRef,
+  Descriptor,
+  FailedCall,
+  OldStateBackup,
+  PolicyField,
+  PolicyOverrides,
+  Reason,
+  ScheduleDecision,
+  StateMeta,
+  SwitchStage,
+  VersionRef
+} from '@instar/formats'
 import type { JournalEntry, OperatorCommand } from './journal-entries.js'
-import type { MachineMeasurement, OldStateBackup } from './host-state.js'
+import type { MachineMeasurement } from './host-state.js'
 import type { PeerAdmission } from '../roster/entry.js'
 import type { AvailabilityGroup } from '../roster/slots.js'
 import type { DetectedCodeFeatures, StateRehearsalSummary } from './rehearsal-summary.js'
-import type { PolicyField, PolicyOverrides } from '../config.js'
-import type { CallReport, FailedCall, FailedOutgoingCall, ProbeOutcome } from '../health/evaluate-health.js'
+import type { CallReport, FailedOutgoingCall, ProbeOutcome } from '../health/evaluate-health.js'
 import type { Now } from '../now.js'
 import type { ResponseStats } from '../health/inconclusive.js'
 import type { LauncherReport } from './update.js'
-import type { Reason } from '../reason.js'
 
 /**
  * The version of the stored state, from its `meta` record (§10). `walkedTo` is set if an upgrade through several versions was interrupted.

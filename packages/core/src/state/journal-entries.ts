@@ -1,12 +1,9 @@
+import type { ClassLineage, PastFailure, Phase, PolicyOverrides, Reason, StoredReason } from '@instar/formats'
 import type { CallStats } from '../health/evaluate-health.js'
-import type { PastFailure, Phase } from '../phase.js'
 import type { StoredTestResults } from './legacy-findings.js'
 import type { StateRehearsalSummary } from './rehearsal-summary.js'
-import type { PolicyOverrides } from '../config.js'
-import type { ClassLineage } from '../version-log/version-log.js'
 import type { InconclusiveRehearsalKind, InconclusiveTrial, ResponseStats } from '../health/inconclusive.js'
 import type { InstarUpdateRecord } from './update.js'
-import type { Reason, StoredReason } from '../reason.js'
 
 /**
  * An entry of the journal. The peer writes each entry to disk before acting on it (§11), and rebuilds its state from the entries after a

@@ -2,10 +2,17 @@
 // API carry these lists beside the findings, because a peer can go back to 0.5.0, and the command of 0.5.0 can operate a newer peer. No
 // other file reads them.
 
-import { omitUndefined } from '../primitives/defined.js'
+import {
+  type Check,
+  checkNames,
+  createLossFinding,
+  type DataCount,
+  describeFinding,
+  type Finding,
+  omitUndefined,
+  ruleOf
+} from '@instar/formats'
 import type { RehearsalTestResults, RollbackTestResult } from './rehearsal-summary.js'
-import { createLossFinding, type DataCount } from '../health/data-count.js'
-import { checkNames, describeFinding, ruleOf, type Check, type Finding } from '../health/findings.js'
 import type { ReplayResult } from '../health/replay.js'
 
 /** The kinds of losses that Instar 0.5.0 knows. */

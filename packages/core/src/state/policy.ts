@@ -1,8 +1,14 @@
-import { defaultPolicy, type LocalPolicy, type PolicyField, type PolicyOverrides } from '../config.js'
+import {
+  defaultPolicy,
+  findClassUpgrade,
+  type HealthPolicy,
+  type LocalPolicy,
+  type PolicyField,
+  type PolicyOverrides,
+  resolveHealthPolicy
+} from '@instar/formats'
 import type { PeerState } from './state.js'
 import type { StepContext } from './step-context.js'
-import { resolveHealthPolicy, type HealthPolicy } from '../health/policy.js'
-import { findClassUpgrade } from '../version-log/version-log.js'
 
 /** Returns the policy that applies now. Each setting made at run time replaces the one in the configuration file. */
 export function effectivePolicy({

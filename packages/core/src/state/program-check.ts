@@ -1,4 +1,4 @@
-import type { Reason } from '../reason.js'
+import type { Reason } from '@instar/formats'
 import type { ProgramCheckOutcome } from './input.js'
 
 /** The latest result of the running program's checks: `ready`, and then `caughtUp` or `settled`. */

@@ -1,20 +1,26 @@
 // Stores the findings of a version's rehearsals, and applies approvals, resumes and declarations to them. The table in health/findings.ts
 // says which of these may accept which finding.
 
-import { isDeclaredLoss, type DataCount, type DataCountRequest } from '../health/data-count.js'
-import { acceptFindings, isBlockingFinding, ruleOf, sortFindings, type Finding } from '../health/findings.js'
-import { toStoredTestResults } from './legacy-findings.js'
-import { omitUndefined } from '../primitives/defined.js'
-import { serviceTraitsOf } from '../service-traits.js'
-import { listVersionsWithAncestors } from '../version-log/channels.js'
 import {
+  acceptFindings,
   chainIdPrefixOf,
-  findClassUpgrade,
-  findSupersedingVersion,
-  versionEntryOf,
   type ClassLineage,
+  type DataCount,
+  type DataCountRequest,
+  findClassUpgrade,
+  type Finding,
+  findSupersedingVersion,
+  isBlockingFinding,
+  isDeclaredLoss,
+  listVersionsWithAncestors,
+  omitUndefined,
+  ruleOf,
+  serviceTraitsOf,
+  sortFindings,
+  versionEntryOf,
   type VersionLog
-} from '../version-log/version-log.js'
+} from '@instar/formats'
+import { toStoredTestResults } from './legacy-findings.js'
 import { listFindings, type RehearsalTestResults, type StateRehearsalSummary } from './rehearsal-summary.js'
 import { findLastRehearsedOrInstalledVersion, findReasonToSkipReplay } from './replays.js'
 import type { PeerState, VersionProgress } from './state.js'

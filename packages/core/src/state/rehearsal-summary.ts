@@ -1,9 +1,13 @@
-import type { HostPlan } from '../host-plan/host-plan.js'
-import type { DataCount } from '../health/data-count.js'
-import { describeFindings, isBlockingFinding, type Finding } from '../health/findings.js'
+import {
+  type DataCount,
+  describeFindings,
+  type Finding,
+  type HostPlan,
+  isBlockingFinding,
+  type Reason
+} from '@instar/formats'
 import type { InconclusiveRehearsalKind } from '../health/inconclusive.js'
 import type { ReplayResult } from '../health/replay.js'
-import type { Reason } from '../reason.js'
 
 /** The optional features of the new code, as detected by a rehearsal on an empty state. */
 export interface DetectedCodeFeatures {

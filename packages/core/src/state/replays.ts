@@ -1,9 +1,13 @@
+import {
+  classAtVersion,
+  describeFindings,
+  findClassUpgrade,
+  type Reason,
+  serviceTraitsOf,
+  versionEntryOf
+} from '@instar/formats'
 import { reasonsForSkippingReplay } from '../health/coverage.js'
-import { describeFindings } from '../health/findings.js'
 import type { ReplayResult } from '../health/replay.js'
-import type { Reason } from '../reason.js'
-import { serviceTraitsOf } from '../service-traits.js'
-import { classAtVersion, findClassUpgrade, versionEntryOf } from '../version-log/version-log.js'
 import { resolveTrialHealthPolicy } from './policy.js'
 import type { PeerState } from './state.js'
 

@@ -4,17 +4,18 @@
 // nothing at this peer. So an update never delays later versions of the service. The record in `update.versions` tracks the installation of
 // the release, and has the flag `isUpdate`.
 
-import type { ClassUpgrade } from '../descriptor/descriptor.js'
-import { resolveHealthPolicy, type HealthPolicy } from '../health/policy.js'
-import { isSwitchingOrOnTrial } from '../phase.js'
 import {
   classAtVersion,
+  type ClassLineage,
   classNameAtVersion,
+  type ClassUpgrade,
   findClassUpgrade,
   findInstarUpdate,
-  type ClassLineage,
+  type HealthPolicy,
+  isSwitchingOrOnTrial,
+  resolveHealthPolicy,
   type VersionLog
-} from '../version-log/version-log.js'
+} from '@instar/formats'
 import { resolveTrialHealthPolicy } from './policy.js'
 import type { PeerState, VersionProgress } from './state.js'
 

@@ -1,5 +1,5 @@
+import { classAtVersion } from '@instar/formats'
 import { buildRehearsalCoverage, reasonsForSkippingReplay, type RehearsalCoverage } from '../health/coverage.js'
-import { classAtVersion } from '../version-log/version-log.js'
 import { findLastDataCount } from './rehearsal-findings.js'
 import { findLastReplay, findReasonToSkipReplay } from './replays.js'
 import type { PeerState } from './state.js'

@@ -4,11 +4,15 @@
 // version stays on the upgrade path. So the peer still serves callers that use the skipped version. The peer recomputes the skips in each
 // step, until the switch to the later version begins.
 
-import { canApplyAfterSkippedVersions, canSkipBadUpgrade } from '../descriptor/descriptor.js'
+import {
+  canApplyAfterSkippedVersions,
+  canSkipBadUpgrade,
+  findClassUpgrade,
+  isFailurePhase,
+  isSwitchingPhase,
+  type Reason
+} from '@instar/formats'
 import { explainBlockingFindings } from './rehearsal-summary.js'
-import { isFailurePhase, isSwitchingPhase } from '../phase.js'
-import type { Reason } from '../reason.js'
-import { findClassUpgrade } from '../version-log/version-log.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from './state.js'
 import { findHaltOrFork, findOperatorRestrictionOnService, lacksUpgradePathToRepairVersion } from './stop.js'
 import { planMigrationStepsForPeer } from './applied-migration-steps.js'

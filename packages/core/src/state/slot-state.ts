@@ -1,4 +1,4 @@
-import type { AnnouncedSlotState } from '../announcement/announcement.js'
+import type { AnnouncedSlotState } from '@instar/formats'
 import type { AvailabilityGroup } from '../roster/slots.js'
 import type { LastProgramCheck } from './program-check.js'
 

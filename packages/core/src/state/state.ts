@@ -1,24 +1,28 @@
+import type {
+  AnnouncementContent,
+  ClassLineage,
+  OldStateBackup,
+  PastFailure,
+  PeerConfig,
+  PeerCountRow,
+  Phase,
+  PolicyOverrides,
+  Reason,
+  ReasonOrText,
+  VersionLog,
+  VersionRef,
+  WaitKind,
+  WaveWaitReason
+} from '@instar/formats'
 import type { SimulationFault } from './journal-entries.js'
 import { emptyCallStats, type HealthSignals, type TrialMonitor } from '../health/evaluate-health.js'
-import type { PeerCountRow, WaitKind, WaveWaitReason } from './schedule-inputs.js'
-import type { AnnouncementContent, VersionRef } from '../announcement/announcement.js'
 import { Roster } from '../roster/roster.js'
-import type { ClassLineage, VersionLog } from '../version-log/version-log.js'
-import type { PeerConfig, PolicyOverrides } from '../config.js'
-import {
-  createHostState,
-  type HostState,
-  type MachineMonitorState,
-  type OldStateBackup,
-  type ResourceShortage
-} from './host-state.js'
-import type { PastFailure, Phase } from '../phase.js'
+import { createHostState, type HostState, type MachineMonitorState, type ResourceShortage } from './host-state.js'
 import type { ProgramSettledCheckState } from './program-check.js'
 import { createSlotState, type SlotState } from './slot-state.js'
 import type { StateRehearsalSummary } from './rehearsal-summary.js'
 import type { InconclusiveRehearsalKind } from '../health/inconclusive.js'
 import type { InstarUpdateHealthBaseline, InstarUpdateRecord, InstarUpdateTask, LauncherReport } from './update.js'
-import type { Reason, ReasonOrText } from '../reason.js'
 
 /**
  * Everything that one peer knows and has decided. Only the function `step` changes this state. Because `step` can modify the object in

@@ -1,14 +1,22 @@
+import {
+  chainIdPrefixOf,
+  fullTextOf,
+  invariant,
+  isFailurePhase,
+  isIntroducedPhase,
+  isSwitchingOrOnTrial,
+  omitUndefined,
+  type PastFailure,
+  type Phase,
+  type Reason,
+  toStoredReason
+} from '@instar/formats'
 import { explainBlockingFindings } from './rehearsal-summary.js'
-import { invariant } from '../errors.js'
 import type { JournalEntry } from './journal-entries.js'
-import { chainIdPrefixOf } from '../version-log/version-log.js'
 import type { Effect } from './effect.js'
 import type { Now } from '../now.js'
-import { isFailurePhase, isIntroducedPhase, isSwitchingOrOnTrial, type PastFailure, type Phase } from '../phase.js'
 import type { PeerState, PeerWaitTimes, VersionProgress, VersionRehearsalState } from './state.js'
 import { createHealthSignals } from '../health/evaluate-health.js'
-import { omitUndefined } from '../primitives/defined.js'
-import { fullTextOf, type Reason, toStoredReason } from '../reason.js'
 
 /** The initial fields of a task that can be retried, before its first attempt. */
 export const initialRetryState = { effect: undefined, attempt: 0, retryMonoMs: 0 }

@@ -1,23 +1,27 @@
-import { stripFullStop } from '../format.js'
 import {
   chainIdPrefixOf,
   classAtVersion,
+  defaultPolicy,
   findClassUpgrade,
   findInstarUpdate,
-  findSupersedingVersion
-} from '../version-log/version-log.js'
+  findSupersedingVersion,
+  isFailurePhase,
+  isRepairUnreachable,
+  isRevertibleToSnapshot,
+  isSwitchingOrOnTrial,
+  type LocalPolicy,
+  omitUndefined,
+  type PolicyOverrides,
+  stripFullStop
+} from '@instar/formats'
 import { findHistoryConflict, findRemovedFeatureNeededByVersion, rollbackTargetOf } from './history.js'
 import { isCheckWaivedByOperator, type Halt, type OperatorHold, type PeerState } from './state.js'
-import { isRevertibleToSnapshot, isRepairUnreachable } from '../version-log/layout.js'
 import {
   findSupersedingVersionInOwnChannel,
   followedChannel,
   isOffUpgradePath,
   isVersionOfOtherChannel
 } from './upgrade-path.js'
-import { isFailurePhase, isSwitchingOrOnTrial } from '../phase.js'
-import { defaultPolicy, type LocalPolicy, type PolicyOverrides } from '../config.js'
-import { omitUndefined } from '../primitives/defined.js'
 import type { JournalEntry } from './journal-entries.js'
 import { effectivePolicy } from './policy.js'
 

@@ -1,7 +1,6 @@
+import type { Phase, Reason, StoredReason } from '@instar/formats'
 import type { ResponseStats } from '../health/inconclusive.js'
 import type { CallStats } from '../health/evaluate-health.js'
-import type { Phase } from '../phase.js'
-import type { Reason, StoredReason } from '../reason.js'
 
 /** The launcher's report to this process: which releases of Instar it can start, and whether an update is on trial or has failed. */
 export interface LauncherReport {

@@ -1,13 +1,15 @@
 // Determines which versions are on this peer's upgrade path (§4). The peer skips superseded versions, and the versions of other channels.
-import { stableChannel } from '../descriptor/channel-name.js'
-import { channelOf, isVersionInChannel, lacksUpgradePathInChannel } from '../version-log/channels.js'
 import {
+  channelOf,
   findSupersedingVersion,
   hasChannels,
+  isVersionInChannel,
+  lacksUpgradePathInChannel,
   listChannelUpgradePath,
   newestVersionInChannel,
+  stableChannel,
   versionEntryOf
-} from '../version-log/version-log.js'
+} from '@instar/formats'
 import type { PeerState } from './state.js'
 
 type State = Readonly<PeerState>

@@ -1,8 +1,6 @@
 // The record that says why a version does not advance (R18). Each rule computes it from the state, so it is never stored.
 
-import type { Sequence } from '../roster/sorted-list.js'
-import type { WaitKind } from './schedule-inputs.js'
-import { embedReasonInSentence, type ReasonOrText } from '../reason.js'
+import { embedReasonInSentence, type ReasonOrText, type Sequence, type WaitKind } from '@instar/formats'
 
 /** A gate is a check that can block an upgrade. An upgrade can begin only while all four gates are open (§1). */
 export const gateNames = ['trust', 'health', 'limit', 'schedule'] as const

@@ -2,9 +2,9 @@
 // made, or none. That covers every loss, duplication, reordering and partition. A member can also crash and forget its request and grants.
 
 import { describe, expect, it } from 'vitest'
+import type { AnnouncedSlotState } from '@instar/formats'
 import { sampleCases } from '../../../../test/draw.js'
 import { budget } from '../../../../test/property-budget.js'
-import type { AnnouncedSlotState } from '../../src/announcement/announcement.js'
 import {
   type AvailabilityGroup,
   type AvailabilityGroupsView,

@@ -1,4 +1,4 @@
-import { createPeerIdReplacer, shortenPeerId } from '@instar/core/format'
+import { createPeerIdReplacer, shortenPeerId } from '@instar/formats/format'
 import type { NetworkOverview, PeerStatus, RollOut } from '@instar/node/control'
 import { createContext } from 'preact'
 import { useContext, useEffect, useState } from 'preact/hooks'

@@ -1,5 +1,5 @@
 // The elements that all views share. Texts become text nodes, and the content security policy forbids every way to parse a text as HTML.
-import { formatDuration } from '@instar/core/format'
+import { formatDuration } from '@instar/formats/format'
 import type { SuggestedCommand } from '@instar/node/control'
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'

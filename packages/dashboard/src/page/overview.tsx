@@ -1,4 +1,4 @@
-import { formatCount } from '@instar/core/format'
+import { formatCount } from '@instar/formats/format'
 import type { RollOut, RollOutPeer } from '@instar/node/control'
 import { useNetwork } from './api.js'
 import {

@@ -1,4 +1,4 @@
-import { formatCount, formatDuration, formatSize } from '@instar/core/format'
+import { formatCount, formatDuration, formatSize } from '@instar/formats/format'
 import type { NeighbourStatus, PeerListPage, PeerStatus, WhyReport } from '@instar/node/control'
 import { useMemo, useState } from 'preact/hooks'
 import { requestControlApi, useNetwork, usePolledMemberList, usePolling, useRollOutWithAllMembers } from './api.js'

@@ -1,4 +1,4 @@
-import { describeSourceCommit, formatCount, formatDuration } from '@instar/core/format'
+import { describeSourceCommit, formatCount, formatDuration } from '@instar/formats/format'
 import type { RollOut, RollOutHistory, RollOutPeer, TimelineStepKind } from '@instar/node/control'
 import { useNetwork, usePolling, useRollOutWithAllMembers } from './api.js'
 import {

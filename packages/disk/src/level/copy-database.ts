@@ -1,6 +1,6 @@
 import { copyFile, link, mkdir, readdir, rename, rm, symlink, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { ignoreMissingFile, InstarError } from '@instar/core'
+import { ignoreMissingFile, InstarError } from '@instar/formats'
 import { withPinnedFileOrFolder } from '../symlink-safe-fs.js'
 import { loadDatabaseFile, parseLevelManifest } from './manifest.js'
 

@@ -1,4 +1,4 @@
-import { crc32c } from '@instar/core'
+import { crc32c } from '@instar/formats'
 
 // Reads the format of LevelDB's logs and manifests (see doc/log_format.md of LevelDB). A file consists of blocks of 32 KiB, and a block
 // consists of fragments. Each fragment has a header with checksum, length and type. A record is either one full fragment, or a first

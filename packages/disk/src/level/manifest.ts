@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { ignoreMissingFile, type InstarError } from '@instar/core'
+import { ignoreMissingFile, type InstarError } from '@instar/formats'
 import { LevelRecordReader, readLevelLogRecords } from './log.js'
 import { withPinnedFileOrFolder } from '../symlink-safe-fs.js'
 

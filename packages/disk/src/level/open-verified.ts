@@ -1,7 +1,7 @@
 import { readdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as wait } from 'node:timers/promises'
-import { computeBackoffMs, errorCodeOf, ignoreMissingFile, InstarError } from '@instar/core'
+import { computeBackoffMs, errorCodeOf, ignoreMissingFile, InstarError } from '@instar/formats'
 import type { Level } from 'level'
 import { syncPath } from '../durable-file.js'
 import { type LoggedWriteBatch, parseWriteBatch, readLevelLogRecords } from './log.js'

@@ -1,7 +1,7 @@
 import { stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
-import { crc32c, ignoreMissingFile } from '@instar/core'
+import { crc32c, ignoreMissingFile } from '@instar/formats'
 import { snappyUncompressor } from 'hysnappy'
 import { loadDatabaseFile, readLevelManifest, type DamageErrorFactory } from './manifest.js'
 import { LevelRecordReader, unmaskLevelChecksum } from './log.js'

@@ -1,7 +1,7 @@
 import { lstat, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { useAndClose } from '@instar/core'
+import { useAndClose } from '@instar/formats'
 import { Level } from 'level'
 import { expect, it, onTestFinished } from 'vitest'
 import { copyDatabase, shareDatabase, TableVerifier } from '../../src/level.js'

@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import { Level } from 'level'
 import { openVerifiedDatabase, type BinaryLevelDatabase, type TableVerifier } from '../../src/level.js'
 

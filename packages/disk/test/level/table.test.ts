@@ -1,7 +1,7 @@
 import { cp, mkdtemp, open, readdir, readFile, rm, stat, utimes, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import fc from 'fast-check'
 import { Level } from 'level'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'

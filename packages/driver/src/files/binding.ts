@@ -5,7 +5,7 @@
 import { randomBytes } from 'node:crypto'
 import { existsSync, lstatSync, statSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
-import { errorCodeOf, InstarError, maybeParseJson } from '@instar/core'
+import { errorCodeOf, InstarError, maybeParseJson } from '@instar/formats'
 import { isInsideFolder, replaceFileAtomically, scratchSuffix, symlinkSafeFs } from '@instar/disk'
 
 /** The name of the file that records which peer uses a folder that was adopted in place. */

@@ -2,7 +2,7 @@
 
 import { accessSync, constants, lstatSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
-import { errorCodeOf, ignoreMissingFile } from '@instar/core'
+import { errorCodeOf, ignoreMissingFile } from '@instar/formats'
 import { fileHelper, symlinkSafeFs } from '@instar/disk'
 import { claimFileName, snapshotsFolderName } from './binding.js'
 

@@ -13,7 +13,7 @@
 import { lstatSync, opendirSync, statSync, type Stats } from 'node:fs'
 import { open, realpath, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { InstarError, maybeParseJson, useAndClose } from '@instar/core'
+import { InstarError, maybeParseJson, useAndClose } from '@instar/formats'
 import { fileHelper, replaceFileAtomically, symlinkSafeFs, writeSynced } from '@instar/disk'
 import { isFolderUnreadable, isServiceEntry } from './entries.js'
 import { claimFileName, dataFolderOf, findFolderBinding, snapshotStoreOf } from './binding.js'

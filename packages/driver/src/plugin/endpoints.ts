@@ -5,7 +5,7 @@
 
 import { createSocket } from 'node:dgram'
 import { createServer, isIP, isIPv6 } from 'node:net'
-import { type Endpoint, InstarError, type ProcessPlan, type Program, type ProgramPlan } from '@instar/core'
+import { type Endpoint, InstarError, type ProcessPlan, type Program, type ProgramPlan } from '@instar/formats'
 import type { ConfigValues } from '@instar/simulator-runtime'
 
 /** The address at which callers reach an endpoint. */

@@ -1,4 +1,4 @@
-import type { Labels } from '@instar/core'
+import type { Labels } from '@instar/formats'
 import type { HostAndPort } from './endpoints.js'
 
 /** One entry of the file `{members}`. `endpoints` has a `host:port` for each of the member's endpoints that the program may call. */

@@ -1,7 +1,7 @@
 // Parses the configuration values `mount.<name>` and `mount.<process>.<name>`, which have the form `/from:/to[:rw]`.
 
 import { resolve } from 'node:path'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import type { ConfigValues } from '@instar/simulator-runtime'
 
 /** A file or folder of the machine that the operator bind-mounts into a program's sandbox. */

@@ -2,16 +2,8 @@
 // it calls only these interfaces, so a peer without the plug-in contains none of its code.
 
 import type { Stats } from 'node:fs'
-import type {
-  CoreEvent,
-  DatabaseCheckOutcome,
-  HostPlan,
-  PeerState,
-  ProcessPlan,
-  Program,
-  ProgramCheckOutcome,
-  ProgramPlan
-} from '@instar/core'
+import type { CoreEvent, DatabaseCheckOutcome, PeerState, ProgramCheckOutcome } from '@instar/core'
+import type { HostPlan, ProcessPlan, Program, ProgramPlan } from '@instar/formats'
 import type { DataPaths, ScratchFolderManager } from '@instar/disk'
 import type { TableVerifier } from '@instar/disk/level'
 import type { Launcher, LauncherInit, RunningCommand, SharedNamespaces, TerminalSize } from '@instar/sandbox'

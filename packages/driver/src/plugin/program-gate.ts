@@ -1,4 +1,4 @@
-import { InFlightMap, mainEndpointName } from '@instar/core'
+import { InFlightMap, mainEndpointName } from '@instar/formats'
 
 /** Permission to send one request directly to the running program. The gate counts the request as running until the lease is released. */
 export interface ProgramLease {

@@ -1,7 +1,8 @@
 // The rules of a replay (docs/concepts/health.md#the-replay). Good releases often drop a route or a field, or end all sessions. So those
 // differences are only reported. A release fails the replay (is caught) only for differences that no author intends, such as server errors.
 
-import { formatDuration, isServerErrorStatus, ruleOf, sortFindings, type Check, type Finding } from '@instar/core'
+import { isServerErrorStatus } from '@instar/core'
+import { formatDuration, ruleOf, sortFindings, type Check, type Finding } from '@instar/formats'
 import { hasSuccessStatus, type ResponseSummary, type SampledRead } from './response-summary.js'
 import { findChangedPath } from './result-digest.js'
 

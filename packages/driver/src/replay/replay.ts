@@ -11,7 +11,8 @@
 // Each pass has a time limit, so that all passes together take about a minute. A request that does not fit into a pass is ignored.
 
 import { setTimeout as delay } from 'node:timers/promises'
-import { sortFindings, type ReplayResult, type RouteOmissionCause } from '@instar/core'
+import type { ReplayResult, RouteOmissionCause } from '@instar/core'
+import { sortFindings } from '@instar/formats'
 import {
   hasSuccessStatus,
   sendAndSummarise,

@@ -1,7 +1,7 @@
 // Sends one sampled read request, and keeps only a summary of its response. Hundreds of complete responses would not fit into a small peer's memory.
 
 import type { Socket } from 'node:net'
-import { maybeParseJson } from '@instar/core'
+import { maybeParseJson } from '@instar/formats'
 import { Parser } from 'htmlparser2'
 import { reader } from 'protons-runtime'
 import type { IsolatedHost } from '../driver.js'

@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto'
 import { setTimeout as pause } from 'node:timers/promises'
-import { CallError, messageOf } from '@instar/core'
+import { CallError, messageOf } from '@instar/formats'
 import { ringIsChangingReason } from '../store/replica.js'
 
 /** A client of the example store, such as one that calls version 1 or the gateway. Each call may go to a different peer. */

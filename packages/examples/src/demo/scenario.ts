@@ -1,5 +1,5 @@
-import { unlessAborted } from '@instar/core'
-import type { LocalPeer, PeerStatus } from '@instar/local-network'
+import { unlessAborted } from '@instar/formats'
+import type { LocalPeer, PeerStatus } from '@instar/cli/testing'
 import { storeModulePath, type StoreNetwork } from './store-network.js'
 
 type Log = (line: string) => void

@@ -1,6 +1,6 @@
 import { styleText } from 'node:util'
-import { shortenPeerId, toVersionState } from '@instar/core'
-import type { LocalPeer, PeerStatus } from '@instar/local-network'
+import { shortenPeerId, toVersionState } from '@instar/formats'
+import type { LocalPeer, PeerStatus } from '@instar/cli/testing'
 import type { StoreNetwork } from './store-network.js'
 
 const redrawMs = 200

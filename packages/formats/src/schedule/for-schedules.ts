@@ -2,10 +2,9 @@
 // import any package.
 
 export { omitUndefined } from '../primitives/defined.js'
-export { formatShortPeerIds } from '../state/wait.js'
+export { formatCount, formatShortPeerIds } from '../format.js'
 export { formatNextWindowOpening, isWindowOpenAt } from '../descriptor/maintenance-window.js'
 export { toLocalTime } from '../descriptor/local-time.js'
-export { formatCount } from '../format.js'
 export {
   buildUpgradeWaveOrder,
   findReasonToWaitForWave,

@@ -4,7 +4,7 @@ import { toOneLine } from '../codec/printable.js'
 import { omitUndefined } from '../primitives/defined.js'
 import { peerIdSchema } from '../descriptor/fields.js'
 import { accept, reject, type Verdict } from '../verdict.js'
-import type { ScheduleDecision } from '../state/schedule-inputs.js'
+import type { ScheduleDecision } from './schedule-inputs.js'
 import { waitReasonKinds } from '../announcement/announcement.js'
 
 const reason = z.string().transform(text => toOneLine(text.slice(0, 300)))

@@ -1,8 +1,8 @@
 import type { ClassUpgrade } from '../descriptor/descriptor.js'
 import type { Labels } from '../descriptor/labels.js'
 import type { RollOutStage, SimpleStrategy, Strategy } from '../descriptor/schedule.js'
-import { formatShortPeerIds } from '../state/wait.js'
-import type { WaveWaitReason } from '../state/schedule-inputs.js'
+import { formatShortPeerIds } from '../format.js'
+import type { WaveWaitReason } from './schedule-inputs.js'
 
 // Defines the order in which peers adopt a version (§2b). `sortIntoWaves` puts the peers of a class into waves, and `findReasonToWaitForWave`
 // decides when a peer may start. A roll-out goes through this order twice. In the first pass, each peer tests the version's simulation

@@ -1,17 +1,17 @@
 import { hash } from 'node:crypto'
+import type { PeerAdmission } from '@instar/core'
 import {
   type CallerIdentity,
   CallError,
-  type PeerAdmission,
   toCallerName,
   toIsoTime,
   type Token,
   tokenSecretPattern
-} from '@instar/core'
+} from '@instar/formats'
 import type { AdmissionSubject } from '@instar/network'
 import type { RpcHello } from '@instar/rpc'
 import { createTokenSecret, deriveTokenPublicKey, isTokenProofValid } from '@instar/rpc/token'
-import { effectiveAdmissionRules, latestAdmissionRules, type TrustState } from '@instar/signer'
+import { effectiveAdmissionRules, latestAdmissionRules, type TrustState } from '@instar/signer/internal'
 
 // Decides who may call this peer, over libp2p and HTTP. A member shows its certificate, and a client shows a token. The admission document
 // lists the tokens and the revocations, so every peer comes to the same decision. `scope.ts` decides what a token may call.

@@ -1,6 +1,4 @@
 import {
-  CallError,
-  declaresCallsToClass,
   hasJoined,
   isOffUpgradePath,
   lowestRunnableVersion,
@@ -8,6 +6,7 @@ import {
   servedVersionRange,
   type PeerState
 } from '@instar/core'
+import { CallError, declaresCallsToClass } from '@instar/formats'
 import type { RpcHello } from '@instar/rpc'
 
 /**

@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 
 /** Limits a resource that callers share. One caller can use at most half of it, so that it cannot lock out the others. */
 export class CallerQuota {

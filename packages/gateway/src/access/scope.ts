@@ -1,4 +1,4 @@
-import { CallError, describeTokenScope, type Token } from '@instar/core'
+import { CallError, describeTokenScope, type Token } from '@instar/formats'
 import type { CallHeader } from '@instar/rpc'
 import {
   contractMethodName,

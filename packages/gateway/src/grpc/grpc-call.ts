@@ -1,5 +1,5 @@
 import type { OutgoingHttpHeaders, ServerHttp2Stream } from 'node:http2'
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import {
   grpcFrameHeaderBytes,
   loadHttp2Module,

@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream } from 'node:http2'
 import type { Socket } from 'node:net'
-import { CallError, InFlightMap } from '@instar/core'
+import { CallError, InFlightMap } from '@instar/formats'
 import { grpcHealthPath, loadHttp2Module } from '@instar/simulator-runtime/codec'
 import { http2SessionMegabytesMax } from '@instar/simulator-runtime/peer'
 import type { CallerAuthenticator } from '../access/access.js'

@@ -1,6 +1,6 @@
 import type { ClientHttp2Session } from 'node:http2'
 import { connect } from 'node:net'
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import {
   frameGrpcMessage,
   grpcFrameHeaderBytes,

@@ -1,5 +1,5 @@
 import type { ClientHttp2Session, ClientHttp2Stream, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2'
-import { CallError, messageOf } from '@instar/core'
+import { CallError, messageOf } from '@instar/formats'
 import { extractGrpcStatus, loadHttp2Module, type GrpcStatus } from '@instar/simulator-runtime/codec'
 import type { GrpcCall } from './grpc-call.js'
 import { splitRepeatedHeaders } from './status.js'

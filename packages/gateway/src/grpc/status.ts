@@ -1,5 +1,5 @@
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2'
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import type { CallOutcome } from '@instar/rpc'
 import { extractGrpcStatus, toGrpcTrailers, type GrpcStatus } from '@instar/simulator-runtime/codec'
 import { classifyOutgoingCallError } from '@instar/simulator-runtime/peer'

@@ -1,5 +1,5 @@
 import type { IncomingHttpHeaders } from 'node:http'
-import { CallError, type Token } from '@instar/core'
+import { CallError, type Token } from '@instar/formats'
 import { detectCrossSiteRequest } from './cross-site-request.js'
 import { isLoopback } from './listen-address.js'
 import { HttpRejection } from './problem.js'

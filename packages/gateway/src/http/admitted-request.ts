@@ -1,5 +1,5 @@
 import type { IncomingHttpHeaders } from 'node:http'
-import { toCallerName, toCallerNameSeenByService, type CallError, type Token } from '@instar/core'
+import { toCallerName, toCallerNameSeenByService, type CallError, type Token } from '@instar/formats'
 import type { CallOutcome, Cancellation } from '@instar/rpc'
 import type { MemberConnection } from '../member-connection.js'
 import { findAllowedOrigin } from './access.js'

@@ -3,7 +3,7 @@
 // a key in the signed index of assets, and never reaches the file system.
 
 import { unescape } from 'node:querystring'
-import { CallError, pinnedAssetUrlPrefix, toUrlPath } from '@instar/core'
+import { CallError, pinnedAssetUrlPrefix, toUrlPath } from '@instar/formats'
 import { ContractRoutes } from '../access/contract-routes.js'
 import { assertMayReadAssets } from '../access/scope.js'
 import type { AdmittedHttpExchange } from './exchange.js'

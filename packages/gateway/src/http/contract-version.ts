@@ -1,4 +1,5 @@
-import { CallError, type RoutingTable, type VersionRoute } from '@instar/core'
+import type { RoutingTable, VersionRoute } from '@instar/core'
+import { CallError } from '@instar/formats'
 import type { FacadeDescription } from '@instar/simulator-runtime/peer'
 import { filterByFingerprint } from '@instar/simulator-runtime/web'
 import type { RequestHead } from './request-head.js'

@@ -1,7 +1,8 @@
 // The steps that HTTP requests and gRPC calls share on their way to the service: routing, waiting during a switch, retries and health statistics.
 
 import { setTimeout as pause } from 'node:timers/promises'
-import { CallError, isServerErrorStatus, type CallErrorCode } from '@instar/core'
+import { isServerErrorStatus } from '@instar/core'
+import { CallError, type CallErrorCode } from '@instar/formats'
 import { type CallHealthMonitor, type ProgramLease, type ProgramGate, toRoutePattern } from '@instar/driver'
 import type { CallOutcome } from '@instar/rpc'
 import type { Logger } from 'pino'

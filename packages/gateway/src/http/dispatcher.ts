@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import type { ProgramLease } from '@instar/driver'
 import {
   contractMethodName,

@@ -1,5 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { AdmittedRequest, type AdmittedRequestInit } from './admitted-request.js'
 import { HttpRejection, type BufferedResponse } from './problem.js'
 import { sendResponse, setResponseHeaders, writeResponseHead } from './reply.js'

@@ -1,7 +1,7 @@
 // The HTTP protocol of `@instar/client/fetch`. Its requests name a contract instead of a version. Requests and responses use tagged JSON,
 // in which type tags mark values such as dates, bytes and bigints.
 
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { parseTaggedJson, subscriptionsPerStreamMax, type WatchedQuery } from '@instar/simulator-runtime/web'
 import * as z from 'zod'
 import { findHeaderValue } from './headers.js'

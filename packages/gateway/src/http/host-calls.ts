@@ -1,5 +1,5 @@
 import { validateHeaderName, validateHeaderValue } from 'node:http'
-import { CallError, messageOf } from '@instar/core'
+import { CallError, messageOf } from '@instar/formats'
 import { fromResultEnvelope, toRequestEnvelope } from '@instar/host'
 import type { CallHeader } from '@instar/rpc'
 import { callWithCodec, contractMethodName, httpRequestToRouteArgument } from '@instar/simulator-runtime/codec'

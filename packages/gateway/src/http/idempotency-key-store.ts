@@ -1,5 +1,5 @@
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import { AutoReopeningDatabase } from '@instar/network/store'
 import type { BufferedResponse } from './problem.js'
 

@@ -1,5 +1,5 @@
 import { createHash, hash } from 'node:crypto'
-import { CallError, InFlightMap, messageOf } from '@instar/core'
+import { CallError, InFlightMap, messageOf } from '@instar/formats'
 import { otherHeadersReason } from '@instar/simulator-runtime/codec'
 import type { Logger } from 'pino'
 import type { AdmittedHttpExchange } from './exchange.js'

@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { isIP, type AddressInfo, type Server } from 'node:net'
-import { errorCodeOf, InstarError, messageOf } from '@instar/core'
+import { errorCodeOf, InstarError, messageOf } from '@instar/formats'
 
 /** The address of a server of the peer. `host` is a name, or an IP address without brackets. */
 export interface ListenAddress {

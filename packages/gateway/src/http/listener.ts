@@ -1,6 +1,6 @@
 import { createServer, ServerResponse, type IncomingMessage, type Server } from 'node:http'
 import type { Socket } from 'node:net'
-import { CallError, errorCodeOf, InFlightMap, messageOf, type Token, toCallerName } from '@instar/core'
+import { CallError, errorCodeOf, InFlightMap, messageOf, type Token, toCallerName } from '@instar/formats'
 import { classifyOutgoingCallError } from '@instar/simulator-runtime/peer'
 import type { MemberConnection } from '../member-connection.js'
 import { limitConnections, type ServerConnectionLimiter } from './connection-limiter.js'

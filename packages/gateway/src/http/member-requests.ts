@@ -1,6 +1,6 @@
 import { createServer } from 'node:http'
 import type { Socket } from 'node:net'
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import type { CallOutcome } from '@instar/rpc'
 import { toProblemResponse } from './problem.js'
 import { sendResponse } from './reply.js'

@@ -1,6 +1,6 @@
 import type { ClientRequest, IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
-import { CallError, errorCodeOf } from '@instar/core'
+import { CallError, errorCodeOf } from '@instar/formats'
 import { waitForNextIoBatch } from './batch.js'
 import type { AdmittedHttpExchange } from './exchange.js'
 import { findHeaderValue, neverForwardedHeaders, omitHeaders } from './headers.js'

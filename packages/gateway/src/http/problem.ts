@@ -1,5 +1,5 @@
 import { STATUS_CODES } from 'node:http'
-import { CallError, type CallErrorCode } from '@instar/core'
+import { CallError, type CallErrorCode } from '@instar/formats'
 
 /** A complete HTTP response. `headers` alternates names and values. */
 export interface BufferedResponse {

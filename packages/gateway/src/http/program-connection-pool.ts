@@ -1,6 +1,6 @@
 import { request, type Agent, type ClientRequest } from 'node:http'
 import { connect, type Socket } from 'node:net'
-import { InFlightMap } from '@instar/core'
+import { InFlightMap } from '@instar/formats'
 import { isEndedByReset } from '@instar/driver/sockets'
 
 const host = '127.0.0.1'

@@ -1,5 +1,5 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
-import { CallError, tokenPrefix } from '@instar/core'
+import { CallError, tokenPrefix } from '@instar/formats'
 
 /**
  * The request line and headers of an HTTP request. The requested version and the token are extracted into separate fields, because they are

@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import type { CallHeader } from '@instar/rpc'
 import { routeCall } from '../rpc/router.js'
 import { ContractRoutes, type RoutedMethod } from '../access/contract-routes.js'

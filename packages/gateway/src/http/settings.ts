@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import * as z from 'zod'
 import { parseListenAddress } from './listen-address.js'
 

@@ -1,4 +1,4 @@
-import { CallError, isRetryable, messageOf } from '@instar/core'
+import { CallError, isRetryable, messageOf } from '@instar/formats'
 import { decodeValue } from '@instar/simulator-runtime/codec'
 import { toTaggedJson } from '@instar/simulator-runtime/web'
 import type {

@@ -1,5 +1,5 @@
 import type { IncomingMessage } from 'node:http'
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { encodeCallArguments } from '@instar/simulator-runtime/codec'
 import type { WatchedQuery } from '@instar/simulator-runtime/web'
 import type { CallerAuthenticator } from '../access/access.js'

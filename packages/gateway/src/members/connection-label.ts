@@ -1,4 +1,4 @@
-import { parseBoundedJson, type Endpoint } from '@instar/core'
+import { parseBoundedJson, type Endpoint } from '@instar/formats'
 import * as z from 'zod'
 
 /** The schema drops unknown fields, so that a later release of Instar can add fields (§16). */

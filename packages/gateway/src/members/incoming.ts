@@ -1,3 +1,4 @@
+import { mayInstallVersion, type PeerState, type RoutingTable } from '@instar/core'
 import {
   CallError,
   classAtVersion,
@@ -8,11 +9,8 @@ import {
   isFailurePhase,
   isSameClass,
   listEndpointsOpenToClass,
-  listVersionsWithContract,
-  mayInstallVersion,
-  type PeerState,
-  type RoutingTable
-} from '@instar/core'
+  listVersionsWithContract
+} from '@instar/formats'
 import { Tunnel, type FrameTransport, type TunnelSocket, type TunnelSocketHandler } from '@instar/rpc'
 import type { MemberConnectionServer, MemberProtocolHandler } from '../member-connection.js'
 import { parseConnectionLabel, type ConnectionLabel, type ProxiedEndpointKind } from './connection-label.js'

@@ -16,7 +16,7 @@ import {
   messageOf,
   shortenPeerId,
   type CalledProgram
-} from '@instar/core'
+} from '@instar/formats'
 import { translateDiskErrors, type DataPaths } from '@instar/disk'
 import {
   type CallHealthMonitor,

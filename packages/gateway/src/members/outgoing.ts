@@ -1,5 +1,5 @@
 import { Server, type Socket } from 'node:net'
-import { CallError, messageOf, shortenPeerId } from '@instar/core'
+import { CallError, messageOf, shortenPeerId } from '@instar/formats'
 import { joinSockets, resetSocket } from '@instar/driver/sockets'
 import { Tunnel, TunnelSocket, type FrameTransport } from '@instar/rpc'
 import { limitConnections } from '../http/connection-limiter.js'

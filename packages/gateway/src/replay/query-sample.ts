@@ -1,7 +1,7 @@
 // The sample of a class's recent queries, which a rehearsal replays. Their arguments and headers can be secrets, so the sample is never
 // stored, logged or shown.
 
-import { CallError, isAnonymousCaller, isHttpCaller } from '@instar/core'
+import { CallError, isAnonymousCaller, isHttpCaller } from '@instar/formats'
 import { RouteTable, type HostCallHeader, type ReadAnswer, type ReplayTarget, type SampledRead } from '@instar/driver'
 import { fromRequestEnvelope, fromResultEnvelope, isQueryOffered, toRequestEnvelope } from '@instar/host'
 import { decodeValue } from '@instar/simulator-runtime/codec'

@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { request as startRequest, type IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
-import { CallError, mainEndpointName, unlessAborted } from '@instar/core'
+import { CallError, mainEndpointName, unlessAborted } from '@instar/formats'
 import { type IsolatedHost, type ReadAnswer, type ReplayTarget, type SampledRead, toRoutePattern } from '@instar/driver'
 import { httpStatusByGrpcStatus } from '@instar/simulator-runtime/codec'
 import { callGrpcUnary, startGrpcSession } from '@instar/simulator-runtime/peer'

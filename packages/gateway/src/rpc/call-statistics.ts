@@ -1,4 +1,4 @@
-import { setAndEvictOldest } from '@instar/core'
+import { setAndEvictOldest } from '@instar/formats'
 import type { CallHeader, CallOutcome } from '@instar/rpc'
 import { isBuiltInMethod } from '@instar/simulator-runtime/codec'
 

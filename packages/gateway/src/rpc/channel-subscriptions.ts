@@ -1,4 +1,4 @@
-import { CallError, toCallerName, type Verdict } from '@instar/core'
+import { CallError, toCallerName, type Verdict } from '@instar/formats'
 import {
   decodeSubscribeBody,
   decodeSubscriptionNumbers,

@@ -1,3 +1,4 @@
+import type { RoutingTable } from '@instar/core'
 import {
   CallError,
   chainIdPrefixOf,
@@ -5,10 +6,9 @@ import {
   findSupersedingVersion,
   listVersionsAcceptingCalls,
   listVersionsWithContract,
-  type RoutingTable,
   shortenPeerId,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import {
   QueryWatcher,
   RpcCaller,

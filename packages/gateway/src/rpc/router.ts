@@ -1,3 +1,4 @@
+import type { RoutingTable, VersionRoute } from '@instar/core'
 import {
   addRetryHintIfImplementationError,
   type CallerIdentity,
@@ -5,11 +6,9 @@ import {
   type CallErrorDetail,
   createThrottle,
   omitUndefined,
-  type RoutingTable,
   toCallError,
-  type Token,
-  type VersionRoute
-} from '@instar/core'
+  type Token
+} from '@instar/formats'
 import type { ServiceCallTarget } from '@instar/driver'
 import type { CallHeader, Cancellation } from '@instar/rpc'
 import { commitStatusMethodName, contractMethodName, encodeValue } from '@instar/simulator-runtime/codec'

@@ -1,4 +1,4 @@
-import { CallError, InstarError, messageOf, omitUndefined } from '@instar/core'
+import { CallError, InstarError, messageOf, omitUndefined } from '@instar/formats'
 import type { Overlay, RejectionCounter } from '@instar/network'
 import {
   type CallHeader,

@@ -1,4 +1,4 @@
-import { type CallError, setAndEvictOldest } from '@instar/core'
+import { type CallError, setAndEvictOldest } from '@instar/formats'
 import type { CallHeader } from '@instar/rpc'
 import { isBuiltInMethod } from '@instar/simulator-runtime/codec'
 

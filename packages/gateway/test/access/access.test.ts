@@ -1,6 +1,6 @@
 import type { RpcHello } from '@instar/rpc'
 import { createTokenProof, createTokenSecret } from '@instar/rpc/token'
-import { createEmptyTrustState, parseCertificate } from '@instar/signer'
+import { createEmptyTrustState, parseCertificate } from '@instar/signer/internal'
 import { expect, test } from 'vitest'
 import { CallerAuthenticator } from '../../src/access/access.js'
 import { createAccess } from '../access-kit.js'

@@ -1,4 +1,4 @@
-import type { Token } from '@instar/core'
+import type { Token } from '@instar/formats'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { expect, test } from 'vitest'
 import { assertCallInScope } from '../../src/access/scope.js'

@@ -4,7 +4,7 @@ import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http
 import type { Socket } from 'node:net'
 import { Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { expect, test } from 'vitest'
 import { resolveQuotaAccount } from '../../src/http/connection-limiter.js'
 import { startListener } from '../http-listener.js'

@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http'
 import { text } from 'node:stream/consumers'
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { decodeValue } from '@instar/simulator-runtime/codec'
 import { expect, test } from 'vitest'
 import { startListener } from '../http-listener.js'

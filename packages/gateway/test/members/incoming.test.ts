@@ -1,11 +1,5 @@
-import {
-  findCalledContractId,
-  findClassLineage,
-  type PeerState,
-  type Phase,
-  type Program,
-  type RoutingTable
-} from '@instar/core'
+import type { PeerState, RoutingTable } from '@instar/core'
+import { findCalledContractId, findClassLineage, type Phase, type Program } from '@instar/formats'
 import { createTransportPair, Tunnel, TunnelSocket } from '@instar/rpc'
 import { expect, onTestFinished, test } from 'vitest'
 import {
@@ -14,7 +8,7 @@ import {
   createLogOfUpgrades,
   gatewayUpgrade,
   createVersionLog as versionsOf
-} from '../../../core/test/descriptors.js'
+} from '../../../formats/test/descriptors.js'
 import type { MemberConnection } from '../../src/member-connection.js'
 import { IncomingMemberConnections } from '../../src/members/incoming.js'
 import { encodeConnectionLabel } from '../../src/members/connection-label.js'

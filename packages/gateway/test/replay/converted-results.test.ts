@@ -3,7 +3,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { describeFinding } from '@instar/core'
+import { describeFinding } from '@instar/formats'
 import { defaultReplayTiming, recordReplayBaselines, replayReads, type ReplayTarget } from '@instar/driver'
 import type { CallHeader } from '@instar/rpc'
 import {

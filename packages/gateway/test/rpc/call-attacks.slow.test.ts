@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { RejectionCounter } from '@instar/network'
 import { Channel, defaultChannelLimits, encodeHello, Libp2pTransport, rpcProtocol, type RpcHello } from '@instar/rpc'
 import type { Stream } from '@libp2p/interface'

@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { Channel, createTransportPair, QueryWatcher, type EncodedWatchEvent, type WatchedCall } from '@instar/rpc'
 import { expect, onTestFinished, test } from 'vitest'
 import type { AuthenticatedCaller } from '../../src/access/access.js'

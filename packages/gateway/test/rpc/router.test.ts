@@ -1,4 +1,5 @@
-import { CallError, callErrorCodes, type CallErrorCode, type RoutingTable } from '@instar/core'
+import type { RoutingTable } from '@instar/core'
+import { CallError, callErrorCodes, type CallErrorCode } from '@instar/formats'
 import type { HostCallHeader } from '@instar/driver'
 import { describe, expect, it } from 'vitest'
 import { CallStatistics } from '../../src/rpc/call-statistics.js'

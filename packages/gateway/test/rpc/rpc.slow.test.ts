@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { Channel, Libp2pTransport, rpcProtocol, type CallHandler, type RpcHello } from '@instar/rpc'
 import { createTokenProof } from '@instar/rpc/token'
 import { afterEach, describe, expect, it, vi } from 'vitest'

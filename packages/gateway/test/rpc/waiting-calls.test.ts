@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { expect, it } from 'vitest'
 import { WaitingCallLog } from '../../src/rpc/waiting-calls.js'
 

@@ -1,6 +1,6 @@
 import { rm } from 'node:fs/promises'
 import { pathToFileURL } from 'node:url'
-import { messageOf, type CodeRef, createThrottle } from '@instar/core'
+import { messageOf, type CodeRef, createThrottle } from '@instar/formats'
 import { HostRuntime } from '@instar/simulator-runtime/host'
 import {
   type CompletedOutgoingCall,

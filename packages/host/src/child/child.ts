@@ -9,7 +9,7 @@ import {
   omitUndefined,
   parseTraceparent,
   type StateMeta
-} from '@instar/core'
+} from '@instar/formats'
 import { Channel, enableBufferGc, SocketTransport, type CallHandler } from '@instar/rpc/channel'
 import { disableNetworkAccess, installSourceMappedStackTraces } from '@instar/sandbox/confinement'
 import {

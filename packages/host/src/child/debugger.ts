@@ -1,4 +1,4 @@
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 
 /**
  * Lets a debugger attach to this process, on loopback. Only the host process that has the state open listens, so successive hosts of a peer

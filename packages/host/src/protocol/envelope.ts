@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto'
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import type { EncodedCallResult, HttpExchange } from '@instar/simulator-runtime/peer'
 import { withCacheHeaders } from './cache-headers.js'

@@ -1,4 +1,4 @@
-import type { DataCountRequest, ErrorDetail, HostPlan, OldStateBackup, StateMeta, SwitchStage } from '@instar/core'
+import type { DataCountRequest, ErrorDetail, HostPlan, OldStateBackup, StateMeta, SwitchStage } from '@instar/formats'
 import type { ChannelLimits } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type {

@@ -5,7 +5,7 @@ import {
   messageOf,
   type ErrorCode,
   type ErrorDetail
-} from '@instar/core'
+} from '@instar/formats'
 import type { HostEvents, HostFailure, HostRequests } from './host-protocol.js'
 
 // The requests between a peer and its host process. This file contains both ends. Each response repeats the id of its request.

@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { writeSync } from 'node:fs'
-import { formatHintToRaiseTimeout, maybeParseJson, omitUndefined, type FailedCall } from '@instar/core'
+import { formatHintToRaiseTimeout, maybeParseJson, omitUndefined, type FailedCall } from '@instar/formats'
 import { describeProcessExit, type ProcessExit } from '@instar/sandbox'
 
 /** One function on the stack of the host's main thread. The field `of` names the class of the function's `this` value, if there is one. */

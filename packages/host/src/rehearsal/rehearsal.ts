@@ -1,14 +1,7 @@
 import { join, dirname } from 'node:path'
 import { getPriority, setPriority } from 'node:os'
-import {
-  type HostPlan,
-  listPlanModules,
-  messageOf,
-  omitUndefined,
-  rehearsalSummaryWithoutMeasurements,
-  type ReplayResult,
-  stripFullStop
-} from '@instar/core'
+import { rehearsalSummaryWithoutMeasurements, type ReplayResult } from '@instar/core'
+import { type HostPlan, listPlanModules, messageOf, omitUndefined, stripFullStop } from '@instar/formats'
 import { measureFolderBytes, type ScratchFolderManager } from '@instar/disk'
 import { shareDatabase } from '@instar/disk/level'
 import {

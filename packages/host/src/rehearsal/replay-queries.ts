@@ -5,7 +5,8 @@
 // errors of the rest of the rehearsal. So the replay runs separately, after the rehearsal and on its own copy. That copy contains the whole
 // state, because even correct code fails if entries are missing.
 
-import { isBlockingFinding, type HostPlan, type ReplayResult, type RouteOmissionCause } from '@instar/core'
+import type { ReplayResult, RouteOmissionCause } from '@instar/core'
+import { isBlockingFinding, type HostPlan } from '@instar/formats'
 import {
   addOmittedRoutesToResult,
   createSkippedReplay,

@@ -1,4 +1,4 @@
-import { CallError, omitUndefined, toCallError } from '@instar/core'
+import { CallError, omitUndefined, toCallError } from '@instar/formats'
 import type { Cancellation, Channel } from '@instar/rpc'
 import type { CallHealthMonitor, HostCallHeader } from '@instar/driver'
 import { type CallExpiryReason, CallQueue, type CallQueueLimits, type PendingCall } from './call-queue.js'

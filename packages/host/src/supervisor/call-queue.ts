@@ -1,4 +1,4 @@
-import type { CallError } from '@instar/core'
+import type { CallError } from '@instar/formats'
 import type { Cancellation } from '@instar/rpc'
 import type { HostCallHeader } from '@instar/driver'
 

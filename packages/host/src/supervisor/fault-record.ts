@@ -1,4 +1,4 @@
-import { type CallError, type CallErrorCode, omitUndefined, setAndEvictOldest } from '@instar/core'
+import { type CallError, type CallErrorCode, omitUndefined, setAndEvictOldest } from '@instar/formats'
 import type { FacadeDescription, SimulationObjectFailure } from '@instar/simulator-runtime/peer'
 import { toDisplayedVersion, type HostExitDiagnosis } from './host-exit-diagnosis.js'
 import type { HostCallHeader } from '@instar/driver'

@@ -1,4 +1,4 @@
-import { computeBackoffMs, type ErrorCode, type InstarError } from '@instar/core'
+import { computeBackoffMs, type ErrorCode, type InstarError } from '@instar/formats'
 import { computeDiskReserveBytes, measureFreeDiskBytes } from '@instar/disk'
 
 export interface FullDiskRecoveryInit {

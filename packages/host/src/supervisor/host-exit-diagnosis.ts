@@ -1,4 +1,4 @@
-import { extractErrorLine, formatHintToRaiseTimeout, type HostPlan } from '@instar/core'
+import { extractErrorLine, formatHintToRaiseTimeout, type HostPlan } from '@instar/formats'
 import type { FacadeDescription } from '@instar/simulator-runtime/peer'
 import {
   didExitWithFullHeap,

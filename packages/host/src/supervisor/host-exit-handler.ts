@@ -6,7 +6,7 @@ import {
   isAnonymousCaller,
   setAndEvictOldest,
   stripTimerCallerPrefix
-} from '@instar/core'
+} from '@instar/formats'
 import type { CallGate } from './call-gate.js'
 import type { FaultReporter } from './fault-record.js'
 import { diagnoseHostExit, didCallCrashHost, type HostExitDiagnosis } from './host-exit-diagnosis.js'

@@ -7,7 +7,7 @@ import {
   type CallError,
   type HostPlan,
   type OldStateBackup
-} from '@instar/core'
+} from '@instar/formats'
 import type { HostCallHeader, ServedHostPlan, SwitchOptions, SwitchResult } from '@instar/driver'
 import type { Cancellation } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'

@@ -1,4 +1,4 @@
-import { omitUndefined, type CallError, type HostPlan } from '@instar/core'
+import { omitUndefined, type CallError, type HostPlan } from '@instar/formats'
 import type { ScratchFolderManager } from '@instar/disk'
 import type { CallHealthMonitor, HostCallHeader, SampledRead, ServiceExit } from '@instar/driver'
 import type { CallHeader } from '@instar/rpc'

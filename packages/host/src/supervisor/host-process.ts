@@ -8,7 +8,7 @@ import {
   type OldStateBackup,
   omitUndefined,
   type StateMeta
-} from '@instar/core'
+} from '@instar/formats'
 import type { Channel } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type {

@@ -2,7 +2,7 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
-import { errorCodeOf, messageOf } from '@instar/core'
+import { errorCodeOf, messageOf } from '@instar/formats'
 import type { Logger } from 'pino'
 import { findProcessEntry, killHostAndHelpers, readBootId, readCommandLine } from '@instar/sandbox'
 

@@ -1,4 +1,4 @@
-import { InstarError, messageOf, omitUndefined, type HostPlan, type StateMeta, type SwitchStage } from '@instar/core'
+import { InstarError, messageOf, omitUndefined, type HostPlan, type StateMeta, type SwitchStage } from '@instar/formats'
 import { SwitchStageTimer, toDriverError, type SwitchOptions, type SwitchResult } from '@instar/driver'
 import { pauseToWorkRatioMax } from '@instar/simulator-runtime/peer'
 import type { Logger } from 'pino'

@@ -1,4 +1,4 @@
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import { Session, type Runtime } from 'node:inspector'
 import { parentPort, workerData } from 'node:worker_threads'
 import { killHostAndHelpers } from '@instar/sandbox'

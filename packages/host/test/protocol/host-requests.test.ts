@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { createHostRequestHandler, HostRequestClient, type MessageFromHost } from '../../src/protocol/host-requests.js'
 

@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { CallGate, type HostChannel } from '../../src/supervisor/call-gate.js'
 import { type CallQueueLimits, defaultCallQueueLimits } from '../../src/supervisor/call-queue.js'

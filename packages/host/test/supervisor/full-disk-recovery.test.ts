@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import { expect, test, vi } from 'vitest'
 import { FullDiskRecovery } from '../../src/supervisor/full-disk-recovery.js'
 

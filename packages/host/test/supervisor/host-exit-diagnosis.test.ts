@@ -1,4 +1,4 @@
-import type { HostPlan, SimulationPlan } from '@instar/core'
+import type { HostPlan, SimulationPlan } from '@instar/formats'
 import type { FacadeDescription } from '@instar/simulator-runtime/peer'
 import { describe, expect, it } from 'vitest'
 import {

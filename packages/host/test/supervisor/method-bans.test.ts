@@ -1,4 +1,4 @@
-import { toCallerName, toTimerCallerName } from '@instar/core'
+import { toCallerName, toTimerCallerName } from '@instar/formats'
 import { expect, it } from 'vitest'
 import { MethodBans } from '../../src/supervisor/host-exit-handler.js'
 

@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto'
-import { finiteOrUndefined, instarVersion, omitUndefined, type Announcement, type PeerAdmission } from '@instar/core'
+import type { PeerAdmission } from '@instar/core'
+import { finiteOrUndefined, instarVersion, omitUndefined, type Announcement } from '@instar/formats'
 import {
   authorizedKeyIds,
   effectiveAdmissionRules,
@@ -11,7 +12,7 @@ import {
   type Certificate,
   type PeerExclusion,
   type TrustState
-} from '@instar/signer'
+} from '@instar/signer/internal'
 
 /** The announcement fields that this peer uses to decide whether the sender is admitted. */
 export interface AdmissionSubject extends Pick<Announcement, 'peer' | 'epoch'> {

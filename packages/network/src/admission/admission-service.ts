@@ -1,12 +1,5 @@
-import {
-  InstarError,
-  invariant,
-  toIsoExpiry,
-  toIsoTime,
-  type Announcement,
-  type PeerAdmission,
-  type Verdict
-} from '@instar/core'
+import type { PeerAdmission } from '@instar/core'
+import { InstarError, invariant, toIsoExpiry, toIsoTime, type Announcement, type Verdict } from '@instar/formats'
 import {
   confirmCertificate,
   createCertificateFromInvitation,
@@ -21,7 +14,7 @@ import {
   type Certificate,
   type InvitationWithKey,
   type TrustState
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import type { PrivateKey } from '@libp2p/interface'
 import pLimit from 'p-limit'
 import type { TrustService } from '../trust/trust-service.js'

@@ -1,11 +1,11 @@
-import { messageOf, setAndEvictOldest } from '@instar/core'
+import { messageOf, setAndEvictOldest } from '@instar/formats'
 import {
   compareCertificates,
   isCertificateRevoked,
   verifyCertificate,
   type Certificate,
   type TrustState
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import type { Logger } from 'pino'
 import type { PeerDatabase } from '../store/store.js'
 

@@ -1,4 +1,4 @@
-import { InstarError, ignore, messageOf, reject, type Verdict } from '@instar/core'
+import { InstarError, ignore, messageOf, reject, type Verdict } from '@instar/formats'
 import {
   compareCertificates,
   dropConfirmationByRevokedWitness,
@@ -7,7 +7,7 @@ import {
   verifyCertificate,
   type Certificate,
   type TrustState
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import { ownCertificatesKey } from '../store/data-directory.js'
 import { readStoredCertificates, type CertificateQueueInit } from './certificate-queue.js'
 

@@ -1,4 +1,4 @@
-import { InstarError, messageOf, omitUndefined } from '@instar/core'
+import { InstarError, messageOf, omitUndefined } from '@instar/formats'
 import pLimit from 'p-limit'
 import { bundleLimits } from '../overlay/limits.js'
 import type { Overlay } from '../overlay/overlay.js'

@@ -22,7 +22,7 @@ import {
   useAndClose,
   type BundleManifest,
   type ManifestFile
-} from '@instar/core'
+} from '@instar/formats'
 
 /** One part of a file, as the manifest lists it. Each such part (chunk) has its own hash. */
 export interface ChunkRef {

@@ -1,13 +1,5 @@
-import {
-  comparePhases,
-  findAnnouncedPhase,
-  getAnnouncedUpdateProgress,
-  isAdmitted,
-  listUpgradeBundles,
-  listVersionBundles,
-  type Now,
-  type PeerState
-} from '@instar/core'
+import { findAnnouncedPhase, getAnnouncedUpdateProgress, isAdmitted, type Now, type PeerState } from '@instar/core'
+import { comparePhases, listUpgradeBundles, listVersionBundles } from '@instar/formats'
 
 /**
  * Returns the neighbours from which this peer may download a bundle. For a new version's bundle, the list is empty until this peer has

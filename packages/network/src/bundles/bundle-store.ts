@@ -9,7 +9,7 @@ import {
   type BundleManifest,
   type CodeRef,
   type ManifestFile
-} from '@instar/core'
+} from '@instar/formats'
 import { syncPath, translateDiskErrors } from '@instar/disk'
 import { hashBundleBytes, readFileRange, resolveBundleFilePath } from './bundle-folder.js'
 import { createBundleDeltas, type ServableBundle } from './deltas.js'

@@ -4,7 +4,7 @@
 // pieces in transit.
 
 import { setTimeout as wait } from 'node:timers/promises'
-import { formatDuration, omitUndefined } from '@instar/core'
+import { formatDuration, omitUndefined } from '@instar/formats'
 import type { BandwidthLimiter } from '../overlay/bulk-transfer.js'
 import { bundleLimits } from '../overlay/limits.js'
 import { hashBundleBytes, sumChunkBytes } from './bundle-folder.js'

@@ -30,7 +30,7 @@ import {
   parseImageTree,
   type BundleManifest,
   type ImageEntry
-} from '@instar/core'
+} from '@instar/formats'
 import { removeDirectory } from '@instar/disk'
 import {
   maybeYieldToEventLoop,

@@ -1,4 +1,4 @@
-import { bundleChunkBytes } from '@instar/core'
+import { bundleChunkBytes } from '@instar/formats'
 import { bundleLimits } from '../overlay/limits.js'
 import type { PieceOffer } from './bundle-messages.js'
 import type { ServableBundle } from './deltas.js'

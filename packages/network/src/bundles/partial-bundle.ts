@@ -1,6 +1,6 @@
 import { mkdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { type BundleManifest, InstarError, invariant, type ManifestFile, totalBundleBytes } from '@instar/core'
+import { type BundleManifest, InstarError, invariant, type ManifestFile, totalBundleBytes } from '@instar/formats'
 import { replaceFileAtomically, syncFolderTree, syncPath, toDiskError, translateDiskErrors } from '@instar/disk'
 import {
   type ChunkRef,

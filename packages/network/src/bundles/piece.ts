@@ -5,7 +5,7 @@
 import { randomBytes } from 'node:crypto'
 import { promisify } from 'node:util'
 import zlib from 'node:zlib'
-import { bundleChunkBytes, bundleChunksMax, parseBoundedJson } from '@instar/core'
+import { bundleChunkBytes, bundleChunksMax, parseBoundedJson } from '@instar/formats'
 import * as z from 'zod'
 import { bundleLimits } from '../overlay/limits.js'
 import {

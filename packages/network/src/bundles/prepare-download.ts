@@ -23,7 +23,7 @@ import {
   InstarError,
   type ManifestFile,
   totalBundleBytes
-} from '@instar/core'
+} from '@instar/formats'
 import { syncFolderTree } from '@instar/disk'
 import {
   fileModeOf,

@@ -1,4 +1,4 @@
-import { setAndEvictOldest } from '@instar/core'
+import { setAndEvictOldest } from '@instar/formats'
 import { bundleLimits } from '../overlay/limits.js'
 
 interface ProviderStats {

@@ -1,4 +1,4 @@
-import { CallError, manifestBytesMax } from '@instar/core'
+import { CallError, manifestBytesMax } from '@instar/formats'
 import { Channel, Libp2pTransport } from '@instar/rpc'
 import type { Stream } from '@libp2p/interface'
 import type { Overlay } from '../overlay/overlay.js'

@@ -1,7 +1,7 @@
 import { existsSync, type Stats } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { ignoreMissingFile, imageTreePath, type BundleManifest, type ManifestFile } from '@instar/core'
+import { ignoreMissingFile, imageTreePath, type BundleManifest, type ManifestFile } from '@instar/formats'
 import pLimit from 'p-limit'
 import {
   hashBundleBytes,

@@ -1,4 +1,4 @@
-import { accept, ignore, messageOf, omitUndefined, TokenBuckets, type Verdict } from '@instar/core'
+import { accept, ignore, messageOf, omitUndefined, TokenBuckets, type Verdict } from '@instar/formats'
 import type { Stream } from '@libp2p/interface'
 import { lpStream } from '@libp2p/utils'
 import type { Logger } from 'pino'

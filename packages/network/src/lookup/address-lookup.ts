@@ -8,7 +8,7 @@
 // Addresses are not signed. Only a successful handshake confirms an address, and the peer stores none before that.
 
 import { crc32 } from 'node:zlib'
-import { computeBackoffMs, setAndEvictOldest, TokenBucket, TokenBuckets } from '@instar/core'
+import { computeBackoffMs, setAndEvictOldest, TokenBucket, TokenBuckets } from '@instar/formats'
 import { waitAtMost } from '@instar/rpc'
 import { lookupLimits } from '../overlay/limits.js'
 

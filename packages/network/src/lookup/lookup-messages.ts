@@ -1,7 +1,7 @@
 // The messages of an address lookup. Each is a `MessageContainer` with a JSON header and no binary parts. Unknown fields are ignored,
 // because later releases can add some.
 
-import { accept, ignore, type Verdict } from '@instar/core'
+import { accept, ignore, type Verdict } from '@instar/formats'
 import * as z from 'zod'
 import { addressesPerPeerMax } from '../overlay/address-book.js'
 import { decodeMessageContainer, encodeMessageContainer } from '../overlay/container.js'

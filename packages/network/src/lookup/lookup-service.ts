@@ -1,4 +1,5 @@
-import { admittedPeersMax, isLive, messageOf, setAndEvictOldest, TokenBucket, type Roster } from '@instar/core'
+import { admittedPeersMax, isLive, type Roster } from '@instar/core'
+import { messageOf, setAndEvictOldest, TokenBucket } from '@instar/formats'
 import type { Stream } from '@libp2p/interface'
 import { lpStream } from '@libp2p/utils'
 import type { Logger } from 'pino'

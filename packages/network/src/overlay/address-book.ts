@@ -1,4 +1,4 @@
-import { computeBackoffMs } from '@instar/core'
+import { computeBackoffMs } from '@instar/formats'
 import type { AddressFailure } from '@instar/rpc'
 import { multiaddr } from '@multiformats/multiaddr'
 import type { KnownPeerAddresses } from '../store/store.js'

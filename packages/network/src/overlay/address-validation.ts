@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import { buildRelayedAddress, relayAddressOf } from '@instar/rpc'
 import { multiaddr } from '@multiformats/multiaddr'
 

@@ -10,7 +10,7 @@ import {
   selectDecisionRelevantFields,
   type AnnouncementContent,
   type Phase
-} from '@instar/core'
+} from '@instar/formats'
 
 type Progress = AnnouncementContent['versions'][number]
 

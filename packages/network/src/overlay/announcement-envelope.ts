@@ -17,8 +17,8 @@ import {
   reject,
   type Announcement,
   type Verdict
-} from '@instar/core'
-import { verifyEd25519 } from '@instar/signer'
+} from '@instar/formats'
+import { verifyEd25519 } from '@instar/signer/internal'
 import type { PrivateKey } from '@libp2p/interface'
 import { RecordEnvelope } from '@libp2p/peer-record'
 import { toString } from 'uint8arrays'

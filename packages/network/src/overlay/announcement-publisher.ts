@@ -6,7 +6,7 @@ import {
   type Announcement,
   type AnnouncementContent,
   type Verdict
-} from '@instar/core'
+} from '@instar/formats'
 import type { PrivateKey } from '@libp2p/interface'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'

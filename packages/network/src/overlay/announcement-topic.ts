@@ -6,7 +6,7 @@ import {
   messageOf,
   setAndEvictOldest,
   type Verdict
-} from '@instar/core'
+} from '@instar/formats'
 import type { Logger } from 'pino'
 import {
   areEnvelopeCredentialsAvailable,

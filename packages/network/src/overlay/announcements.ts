@@ -1,24 +1,26 @@
 import {
   admittedPeersMax,
-  type Announcement,
-  type AnnouncementContent,
-  computeRollOutPosition,
   type CoreEvent,
   hasJoined,
-  ignore,
   isAdmitted,
   isLive,
   isNewerAnnouncement,
-  messageOf,
   needsSyncWithTicketPeer,
-  omitUndefined,
   type PeerAdmission,
   type PeerState,
   type RosterEntry,
-  runsStandalone,
+  runsStandalone
+} from '@instar/core'
+import {
+  type Announcement,
+  type AnnouncementContent,
+  computeRollOutPosition,
+  ignore,
+  messageOf,
+  omitUndefined,
   shortenPeerId,
   type Verdict
-} from '@instar/core'
+} from '@instar/formats'
 import {
   CachedCertificateVerification,
   isAdmissionValid,

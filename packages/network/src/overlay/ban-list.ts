@@ -1,4 +1,4 @@
-import { computeBackoffMs, setAndEvictOldest } from '@instar/core'
+import { computeBackoffMs, setAndEvictOldest } from '@instar/formats'
 import { banLimits } from './limits.js'
 
 export interface BannedPeer {

@@ -1,4 +1,4 @@
-import { messageOf, TokenBuckets } from '@instar/core'
+import { messageOf, TokenBuckets } from '@instar/formats'
 import { relayAddressOf } from '@instar/rpc'
 import type { Connection, ConnectionGater, MultiaddrConnection } from '@libp2p/interface'
 import { getNetConfig, isNetworkAddress } from '@libp2p/utils'

@@ -1,7 +1,7 @@
 // The encoding of a message with a JSON header and binary parts: `u32 length of the header | header as canonical JSON | parts`. The
 // header's field `parts` lists the length of each part. A part can be a signed document, so its bytes must not change.
 
-import { accept, invariant, parseBoundedJson, reject, toCanonicalJson, type Json, type Verdict } from '@instar/core'
+import { accept, invariant, parseBoundedJson, reject, toCanonicalJson, type Json, type Verdict } from '@instar/formats'
 
 export interface MessageContainer {
   readonly header: { readonly [key: string]: unknown }

@@ -1,4 +1,4 @@
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import { type Connector, pingAndAwaitResponse } from '@instar/rpc'
 import type { Connection, Stream } from '@libp2p/interface'
 import type { Logger } from 'pino'

@@ -8,7 +8,7 @@ import {
   markAsChosenByOperator,
   messageOf,
   omitUndefined
-} from '@instar/core'
+} from '@instar/formats'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import type { PeerDatabase } from '../store/store.js'

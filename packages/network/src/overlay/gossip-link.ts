@@ -7,7 +7,7 @@
 // - Frames to a neighbour with `gossipLinkProtocol` are compressed as one stream. For Instar 0.4.0, each message is compressed separately.
 
 import { hash } from 'node:crypto'
-import { TokenBucket } from '@instar/core'
+import { TokenBucket } from '@instar/formats'
 import { addGossipLayer, type GossipFrame, type GossipOutboundStream } from '@instar/rpc'
 import { compress, createGossipFrameDecoder, createGossipFrameEncoder, decompress } from './compression.js'
 import { gossipLimits } from './limits.js'

@@ -1,5 +1,5 @@
 import type { GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
-import { TokenBuckets } from '@instar/core'
+import { TokenBuckets } from '@instar/formats'
 import { limitStreamWindow, wrapStreamHandlers } from '@instar/rpc'
 import type { Connection, Stream, StreamHandler } from '@libp2p/interface'
 import { gossipFrameLimits } from './compression.js'

@@ -1,5 +1,5 @@
 import { TopicValidatorResult, type GossipSub } from '@chainsafe/libp2p-gossipsub'
-import { ignore, invariant, messageOf, reject, type Verdict, TokenBuckets } from '@instar/core'
+import { ignore, invariant, messageOf, reject, type Verdict, TokenBuckets } from '@instar/formats'
 import type { Logger } from 'pino'
 import { ValidationQueue } from './validation-queue.js'
 import { setGossipPriority, type GossipPriority } from './gossip-link.js'

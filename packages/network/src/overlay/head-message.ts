@@ -1,4 +1,4 @@
-import { accept, reject, type Json, type Verdict, ignore } from '@instar/core'
+import { accept, reject, type Json, type Verdict, ignore } from '@instar/formats'
 import {
   listDocumentsToStore,
   parseTrustHeads,
@@ -7,7 +7,7 @@ import {
   type TrustedDocument,
   type TrustHeads,
   type TrustState
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import { isMembersOnlyDocument } from '../trust/members-only.js'
 import { encodeMessageContainer, type MessageContainer } from './container.js'
 

@@ -1,4 +1,4 @@
-import { accept, ignore, messageOf, sha256Hex, type Verdict, createThrottle } from '@instar/core'
+import { accept, ignore, messageOf, sha256Hex, type Verdict, createThrottle } from '@instar/formats'
 import type { Logger } from 'pino'
 import { waitAtMost } from '@instar/rpc'
 import type { TrustService } from '../trust/trust-service.js'

@@ -1,4 +1,4 @@
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import { classifyAddressScope } from '@instar/rpc'
 import createMdns from 'multicast-dns'
 import type { Logger } from 'pino'

@@ -1,4 +1,4 @@
-import { messageOf, TokenBuckets } from '@instar/core'
+import { messageOf, TokenBuckets } from '@instar/formats'
 import { classifyAddressScope } from '@instar/rpc'
 import type { Logger } from 'pino'
 import type { KnownPeerAddresses } from '../store/store.js'

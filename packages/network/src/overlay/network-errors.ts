@@ -1,4 +1,4 @@
-import { InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf } from '@instar/formats'
 
 /** The error for a peer or address that could not be reached. */
 export function createUnreachableError(what: string, thrown: unknown): InstarError {

@@ -1,4 +1,4 @@
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import type { PrivateKey } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import type { PeerDatabase } from '../store/store.js'

@@ -1,5 +1,5 @@
 import { EventEmitter } from 'node:events'
-import { messageOf, omitUndefined, shortenPeerId, unlessAborted } from '@instar/core'
+import { messageOf, omitUndefined, shortenPeerId, unlessAborted } from '@instar/formats'
 import {
   classifyAddressScope,
   Connector,

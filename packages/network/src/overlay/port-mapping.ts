@@ -1,6 +1,6 @@
 import { setTimeout as wait } from 'node:timers/promises'
 import { upnpNat, type Gateway } from '@achingbrain/nat-port-mapper'
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import { classifyAddressScope } from '@instar/rpc'
 
 /**

@@ -1,4 +1,4 @@
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import {
   buildRelayedAddress,
   circuitsPerRelayConnectionMax,

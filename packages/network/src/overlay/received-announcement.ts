@@ -1,4 +1,5 @@
-import { silenceDurationMs, type Announcement, type PeerAdmission, type RosterEntry } from '@instar/core'
+import { silenceDurationMs, type PeerAdmission, type RosterEntry } from '@instar/core'
+import type { Announcement } from '@instar/formats'
 import type { CompactEnvelope } from './announcement-envelope.js'
 
 /** A snapshot of another peer's roster entry, together with the signed envelope in which its announcement arrived. */

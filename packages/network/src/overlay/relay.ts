@@ -5,7 +5,7 @@
 // The protocol is libp2p's circuit relay v2. The library's own server is made for short connections: it has no backpressure and no rate
 // limit, and its reservations outlast their connections.
 
-import { TokenBucket } from '@instar/core'
+import { TokenBucket } from '@instar/formats'
 import {
   circuitsPerRelayConnectionMax,
   Libp2pTransport,

@@ -1,4 +1,4 @@
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import { relayProtocols } from '@instar/rpc'
 import type { Connection } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'

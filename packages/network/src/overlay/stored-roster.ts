@@ -1,4 +1,5 @@
-import { messageOf, omitUndefined, type Announcement, type PeerAdmission } from '@instar/core'
+import type { PeerAdmission } from '@instar/core'
+import { messageOf, omitUndefined, type Announcement } from '@instar/formats'
 import type { Logger } from 'pino'
 import { CachedCertificateVerification, type AdmissionSubject } from '../admission/admission-checker.js'
 import type { PeerDatabase, StoredAnnouncement } from '../store/store.js'

@@ -1,6 +1,6 @@
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { ignoreMissingFile } from '@instar/core'
+import { ignoreMissingFile } from '@instar/formats'
 import { extractClaimedLineHash, initialAuditHash, parseAuditLine, type AuditLine } from './audit-line.js'
 
 /** One file of the audit log. The file's name contains the number of its first line. */

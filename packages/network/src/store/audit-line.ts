@@ -4,7 +4,7 @@
 //   {"seq":7,"at":"2026-01-31T12:00:00.000Z","event":"trusted", … ,"hash":"<sha-256 of the previous hash ‖ the bytes up to here>"}
 
 import { createHash } from 'node:crypto'
-import { invariant, toPrintableJson, type Json } from '@instar/core'
+import { invariant, toPrintableJson, type Json } from '@instar/formats'
 
 /** All kinds of events in the log. Never change or remove one, because old logs must stay readable. New ones can be added. */
 export const auditEvents = [

@@ -1,6 +1,6 @@
 import { mkdir, open, rm } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import { AppendOnlyFile, replaceFileAtomically, syncPath, translateDiskErrors } from '@instar/disk'
 import { auditFileName, listAuditFiles, readAuditFile, type AuditFile } from './audit-files.js'
 import { encodeAuditLine, initialAuditHash, type AuditEntry, type AuditLogHead } from './audit-line.js'

@@ -1,4 +1,4 @@
-import { setAndEvictOldest, TokenBucket } from '@instar/core'
+import { setAndEvictOldest, TokenBucket } from '@instar/formats'
 import type { AuditEntry } from './audit-line.js'
 
 /**

@@ -1,5 +1,5 @@
 import { basename } from 'node:path'
-import { InstarError, useAndClose } from '@instar/core'
+import { InstarError, useAndClose } from '@instar/formats'
 import { dataPaths, isDatabaseLockedError, pathExists, toDiskError, translateDiskErrors } from '@instar/disk'
 import { listAuditFiles, readAuditFile } from './audit-files.js'
 import type { AuditLine, AuditLogHead } from './audit-line.js'

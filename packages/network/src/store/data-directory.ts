@@ -1,6 +1,6 @@
 import { chmod, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { InstarError, omitUndefined, useAndClose } from '@instar/core'
+import { InstarError, omitUndefined, useAndClose } from '@instar/formats'
 import {
   assertNotRootInUserDirectory,
   dataPaths,

@@ -1,5 +1,5 @@
 import { readFile, stat } from 'node:fs/promises'
-import { ignoreMissingFile, InstarError } from '@instar/core'
+import { ignoreMissingFile, InstarError } from '@instar/formats'
 import { replaceFileAtomically, translateDiskErrors } from '@instar/disk'
 import { generateKeyPair, privateKeyFromProtobuf, privateKeyToProtobuf } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'

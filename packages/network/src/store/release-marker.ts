@@ -2,7 +2,7 @@
 // a newer format from damaged data (§16).
 
 import { readFile } from 'node:fs/promises'
-import { InstarError, instarVersion, isNewerThanThisInstar, type ErrorCode } from '@instar/core'
+import { InstarError, instarVersion, isNewerThanThisInstar, type ErrorCode } from '@instar/formats'
 import { dataPaths, pathExists, replaceFileAtomically, translateDiskErrors } from '@instar/disk'
 import * as z from 'zod'
 

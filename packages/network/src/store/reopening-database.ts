@@ -1,6 +1,6 @@
 import { readdir, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { ignoreMissingFile } from '@instar/core'
+import { ignoreMissingFile } from '@instar/formats'
 import { writeFileSynced } from '@instar/disk'
 import { type DamageErrorFactory, openVerifiedDatabase, syncOlderLevelLogs, TableVerifier } from '@instar/disk/level'
 import { Level } from 'level'

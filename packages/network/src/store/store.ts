@@ -1,4 +1,4 @@
-import { omitUndefined, sha256Hex } from '@instar/core'
+import { omitUndefined, sha256Hex } from '@instar/formats'
 import { translateDiskErrors } from '@instar/disk'
 import type { AuditLogHead } from './audit-line.js'
 import { AutoReopeningDatabase, type KeyValueChange } from './reopening-database.js'

@@ -1,4 +1,4 @@
-import { crc32c, InstarError, maybeParseJson, toCanonicalJson, type Json, type ErrorDetail } from '@instar/core'
+import { crc32c, InstarError, maybeParseJson, toCanonicalJson, type Json, type ErrorDetail } from '@instar/formats'
 
 /** The format number of stored records (§16). */
 const recordFormat = 1

@@ -1,4 +1,5 @@
-import { listFailedOrInconclusiveVersions, omitUndefined, type Announcement, type PeerAdmission } from '@instar/core'
+import type { PeerAdmission } from '@instar/core'
+import { listFailedOrInconclusiveVersions, omitUndefined, type Announcement } from '@instar/formats'
 import { envelopeBytesMax, readStoredAnnouncement } from '../overlay/announcement-envelope.js'
 import type { AnnouncementService } from '../overlay/announcements.js'
 import { computeRosterBucketIndex, hashRosterStamps, type RosterStamp } from './digest.js'

@@ -3,8 +3,8 @@
 // its ticket or its roster, or that have presented their certificate first. A newcomer therefore identifies itself only to members that it
 // already knows.
 
-import { setAndEvictOldest } from '@instar/core'
-import { effectiveAdmissionRules, isPrivateNetwork, isValidAuthorPass, type TrustState } from '@instar/signer'
+import { setAndEvictOldest } from '@instar/formats'
+import { effectiveAdmissionRules, isPrivateNetwork, isValidAuthorPass, type TrustState } from '@instar/signer/internal'
 import type { AnnouncementService } from '../overlay/announcements.js'
 import type { MembershipPrivacy } from '../overlay/privacy.js'
 import { rejectBackdatedAdmission } from '../admission/admission-checker.js'

@@ -1,5 +1,5 @@
-import { InstarError, messageOf, shortenPeerId } from '@instar/core'
-import type { TrustHeads } from '@instar/signer'
+import { InstarError, messageOf, shortenPeerId } from '@instar/formats'
+import type { TrustHeads } from '@instar/signer/internal'
 import type { Connection, Stream } from '@libp2p/interface'
 import pLimit, { type LimitFunction } from 'p-limit'
 import type { Logger } from 'pino'

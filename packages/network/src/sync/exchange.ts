@@ -1,5 +1,5 @@
-import { InstarError, omitUndefined } from '@instar/core'
-import type { TrustHeads } from '@instar/signer'
+import { InstarError, omitUndefined } from '@instar/formats'
+import type { TrustHeads } from '@instar/signer/internal'
 import type { SyncCredential, SyncCredentialManager } from './credentials.js'
 import { readStoredAnnouncement } from '../overlay/announcement-envelope.js'
 import type { AnnouncementService } from '../overlay/announcements.js'

@@ -1,4 +1,4 @@
-import { computeBackoffMs, setAndEvictOldest } from '@instar/core'
+import { computeBackoffMs, setAndEvictOldest } from '@instar/formats'
 import { syncLimits } from '../overlay/limits.js'
 
 interface BackoffState {

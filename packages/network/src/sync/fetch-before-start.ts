@@ -1,7 +1,7 @@
 // A large roster takes seconds to load, and the overlay must not start before that. The peer already serves calls meanwhile, so it needs
 // the newest revocations. It fetches them through a temporary libp2p node that does not listen. Other peers take that node for a client.
 
-import { messageOf, unlessAborted } from '@instar/core'
+import { messageOf, unlessAborted } from '@instar/formats'
 import { Connector, createConnectionModules } from '@instar/rpc'
 import type { PrivateKey } from '@libp2p/interface'
 import { createLibp2p } from 'libp2p'

@@ -5,7 +5,7 @@
 // than waiting for the gossip. So no follow-up runs while the gap is smaller than the number of announcements gossiped in the last few
 // seconds.
 
-import { TokenBuckets } from '@instar/core'
+import { TokenBuckets } from '@instar/formats'
 import { waitAtMost } from '@instar/rpc'
 import type { syncLimits } from '../overlay/limits.js'
 

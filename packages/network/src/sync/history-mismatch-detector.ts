@@ -1,4 +1,4 @@
-import { type VersionLog, type VersionRef, createThrottle } from '@instar/core'
+import { type VersionLog, type VersionRef, createThrottle } from '@instar/formats'
 
 export interface HistoryMismatchDetectorInit {
   readonly log: () => VersionLog

@@ -1,4 +1,4 @@
-import { TokenBuckets } from '@instar/core'
+import { TokenBuckets } from '@instar/formats'
 import { syncLimits } from '../overlay/limits.js'
 import type { RejectionCounter } from '../overlay/rejection-counter.js'
 

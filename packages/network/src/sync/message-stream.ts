@@ -1,4 +1,4 @@
-import { InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf } from '@instar/formats'
 import type { Stream } from '@libp2p/interface'
 import { lpStream, type LengthPrefixedStream } from '@libp2p/utils'
 import { compress, decompress } from '../overlay/compression.js'

@@ -1,17 +1,9 @@
 // The messages of the protocol `/instar/sync/2`, in which two peers compare trust documents. Each exchange has its own stream. One peer
 // sends requests, and the other responds. Each peer first sends a hello, so that both learn whether they lack documents.
 
-import {
-  accept,
-  certificateBytesMax,
-  ignore,
-  type Json,
-  peerNamePattern,
-  rehearsalCoverageSchema,
-  reject,
-  type Verdict
-} from '@instar/core'
-import { parseTrustHeads, type TrustHeads } from '@instar/signer'
+import { rehearsalCoverageSchema } from '@instar/core'
+import { accept, certificateBytesMax, ignore, type Json, peerNamePattern, reject, type Verdict } from '@instar/formats'
+import { parseTrustHeads, type TrustHeads } from '@instar/signer/internal'
 import * as z from 'zod'
 import { decodeMessageContainer, encodeMessageContainer } from '../overlay/container.js'
 import type { KnownPeerAddresses } from '../store/store.js'

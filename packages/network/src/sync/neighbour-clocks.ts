@@ -1,4 +1,5 @@
-import { formatDuration, formatShortPeerIds, peerShareToBlockUpgrade } from '@instar/core'
+import { peerShareToBlockUpgrade } from '@instar/core'
+import { formatDuration, formatShortPeerIds } from '@instar/formats'
 
 /** The difference between this peer's wall clock and the clocks of its neighbours. */
 export interface ClockDifference {

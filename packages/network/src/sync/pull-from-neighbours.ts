@@ -1,5 +1,5 @@
-import { messageOf, unlessAborted } from '@instar/core'
-import type { TrustHeads } from '@instar/signer'
+import { messageOf, unlessAborted } from '@instar/formats'
+import type { TrustHeads } from '@instar/signer/internal'
 import type { Overlay } from '../overlay/overlay.js'
 import type { SyncService } from './sync.js'
 

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import type { Announcement } from '@instar/core'
+import type { Announcement } from '@instar/formats'
 import { waitAtMost } from '@instar/rpc'
 import type { LivenessTracker } from '../liveness/liveness.js'
 import type { AnnouncementService } from '../overlay/announcements.js'

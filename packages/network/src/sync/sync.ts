@@ -1,5 +1,6 @@
-import { setAndEvictOldest, type Announcement, type PeerAdmission } from '@instar/core'
-import type { TrustHeads } from '@instar/signer'
+import type { PeerAdmission } from '@instar/core'
+import { setAndEvictOldest, type Announcement } from '@instar/formats'
+import type { TrustHeads } from '@instar/signer/internal'
 import { SyncExchangeRunner, type SyncExchangeRunnerInit } from './exchange-runner.js'
 import type { PeerSupportDetails } from './messages.js'
 

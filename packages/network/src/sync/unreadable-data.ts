@@ -1,4 +1,4 @@
-import { instarVersion } from '@instar/core'
+import { instarVersion } from '@instar/formats'
 
 /**
  * The problem is cleared if no unreadable data has arrived for this long. It is not cleared while its cause persists, because every sync

@@ -1,5 +1,5 @@
-import { omitUndefined } from '@instar/core'
-import { listTrustedUpgrades, type TrustState, type TrustStateEvent } from '@instar/signer'
+import { omitUndefined } from '@instar/formats'
+import { listTrustedUpgrades, type TrustState, type TrustStateEvent } from '@instar/signer/internal'
 import type { AuditEntry } from '../store/audit-line.js'
 
 const chainIdPrefixLength = 16

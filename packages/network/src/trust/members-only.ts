@@ -1,5 +1,5 @@
-import { omitUndefined, parseDescriptorOrOutline } from '@instar/core'
-import type { TrustHeads, TrustState } from '@instar/signer'
+import { omitUndefined, parseDescriptorOrOutline } from '@instar/formats'
+import type { TrustHeads, TrustState } from '@instar/signer/internal'
 
 /**
  * Whether a trust document is, or may be, the descriptor of an upgrade to a program (existing software). Such a descriptor contains the

@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import {
   authorizedKeyIds,
   loadKeystore,
@@ -6,7 +6,7 @@ import {
   type OnlineKeys,
   type PassphraseSource,
   type TrustState
-} from '@instar/signer'
+} from '@instar/signer/internal'
 
 /**
  * The keys with which a peer renews trust documents. If several peers have such keys, `signers` is their number, and each has its own

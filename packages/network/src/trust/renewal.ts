@@ -1,5 +1,5 @@
-import { computeBackoffMs, InstarError, messageOf } from '@instar/core'
-import { computeNextTimestampRenewal, refreshTimestamp, type TimestampRenewal } from '@instar/signer'
+import { computeBackoffMs, InstarError, messageOf } from '@instar/formats'
+import { computeNextTimestampRenewal, refreshTimestamp, type TimestampRenewal } from '@instar/signer/internal'
 import type { Logger } from 'pino'
 import type { AuditLog } from '../store/audit-log.js'
 import type { OnlineSigner } from './online-signer.js'

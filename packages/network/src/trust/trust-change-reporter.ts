@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
-import { parseDescriptorOrOutline, type AvailabilityGroup, type CoreEvent, type Descriptor } from '@instar/core'
+import type { AvailabilityGroup, CoreEvent } from '@instar/core'
+import { parseDescriptorOrOutline, type Descriptor } from '@instar/formats'
 import {
   effectiveAdmissionRules,
   effectiveHaltOrders,
@@ -8,7 +9,7 @@ import {
   type TrustStateEvent as SignerFact,
   trustFreshUntilMs,
   type TrustState
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import type { Logger } from 'pino'
 
 /**

@@ -8,7 +8,7 @@ import {
   parseDescriptorOrOutline,
   satisfiesInstarRequirement,
   type Verdict
-} from '@instar/core'
+} from '@instar/formats'
 import {
   createEmptyTrustState,
   listDocumentsPeerLacks,
@@ -23,7 +23,7 @@ import {
   type ListedUpgrade,
   type TrustHeads,
   type TrustState
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import type { AuditLog } from '../store/audit-log.js'

@@ -1,8 +1,9 @@
-import { appendVersion, createPeerState, defaultPolicy, defaultTiming, step, type Announcement } from '@instar/core'
+import { createPeerState, step } from '@instar/core'
+import { appendVersion, defaultPolicy, defaultTiming, type Announcement } from '@instar/formats'
 import { expect, test } from 'vitest'
 import { createAnnouncementContent } from '../peers.js'
 import { isBundleStillPropagating, listBundleSources } from '../../src/bundles/bundle-sources.js'
-import { descriptor } from '../../../core/test/descriptors.js'
+import { descriptor } from '../../../formats/test/descriptors.js'
 import { certifiedAdmission } from '../../../core/test/claims.js'
 
 const now = { wallMs: Date.now(), monoMs: 0 }

@@ -2,7 +2,7 @@ import { createHash, randomBytes } from 'node:crypto'
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { bundleChunkBytes, type BundleManifest, encodeBundleManifest } from '@instar/core'
+import { bundleChunkBytes, type BundleManifest, encodeBundleManifest } from '@instar/formats'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { BundleStore } from '../../src/bundles/bundle-store.js'
 

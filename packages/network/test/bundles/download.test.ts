@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { encodeBundleManifest, sha256Hex } from '@instar/core'
+import { encodeBundleManifest, sha256Hex } from '@instar/formats'
 import pLimit from 'p-limit'
 import { expect, it, onTestFinished } from 'vitest'
 import type { PieceOffer } from '../../src/bundles/bundle-messages.js'

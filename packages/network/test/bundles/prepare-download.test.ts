@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { chmod, mkdir, mkdtemp, readFile, rm, stat, symlink, utimes, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { encodeBundleManifest, sha256Hex, type BundleManifest } from '@instar/core'
+import { encodeBundleManifest, sha256Hex, type BundleManifest } from '@instar/formats'
 import { beforeEach, describe, expect, it, onTestFinished } from 'vitest'
 import { BundleStore } from '../../src/bundles/bundle-store.js'
 

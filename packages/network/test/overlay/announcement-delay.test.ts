@@ -1,5 +1,5 @@
-import type { AnnouncementContent, Phase } from '@instar/core'
-import { unreadyPeerGraceMs } from '@instar/core/for-schedules'
+import type { AnnouncementContent, Phase } from '@instar/formats'
+import { unreadyPeerGraceMs } from '@instar/formats/for-schedules'
 import { expect, test } from 'vitest'
 import {
   classifyAnnouncementChange,

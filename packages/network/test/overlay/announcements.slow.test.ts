@@ -1,4 +1,4 @@
-import { versionPhases, type Announcement, type Phase } from '@instar/core'
+import { versionPhases, type Announcement, type Phase } from '@instar/formats'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'

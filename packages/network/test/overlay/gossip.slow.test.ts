@@ -1,4 +1,4 @@
-import type { AnnouncementContent } from '@instar/core'
+import type { AnnouncementContent } from '@instar/formats'
 import type { GossipFrame } from '@instar/rpc'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { lpStream } from '@libp2p/utils'

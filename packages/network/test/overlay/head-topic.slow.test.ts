@@ -1,6 +1,11 @@
 import { afterEach, expect, test } from 'vitest'
-import type { Json, Verdict } from '@instar/core'
-import { effectiveHaltOrders, listDocumentsToStore, listUnresolvedForks, summariseTrustHeads } from '@instar/signer'
+import type { Json, Verdict } from '@instar/formats'
+import {
+  effectiveHaltOrders,
+  listDocumentsToStore,
+  listUnresolvedForks,
+  summariseTrustHeads
+} from '@instar/signer/internal'
 import { pino } from 'pino'
 import { createDescriptor, makeNetwork, type TestNetwork } from '../authors.js'
 import { signForkedVersion, signHaltDocument } from '../orders.js'

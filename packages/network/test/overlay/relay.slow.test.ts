@@ -7,7 +7,7 @@ import {
   relayProtocols
 } from '@instar/rpc'
 import { generateKeyPair } from '@libp2p/crypto/keys'
-import { accept } from '@instar/core'
+import { accept } from '@instar/formats'
 import { multiaddrConnectionPair } from '@libp2p/utils'
 import { multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'

@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { sha256Hex } from '@instar/core'
+import { sha256Hex } from '@instar/formats'
 import { Level } from 'level'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { PeerDatabase } from '../../src/store/store.js'

@@ -1,4 +1,5 @@
-import { type Announcement, type PeerAdmission } from '@instar/core'
+import type { PeerAdmission } from '@instar/core'
+import type { Announcement } from '@instar/formats'
 import { expect, test } from 'vitest'
 import type { AnnouncementService } from '../../src/overlay/announcements.js'
 import {

@@ -1,4 +1,4 @@
-import { effectiveHaltOrders } from '@instar/signer'
+import { effectiveHaltOrders } from '@instar/signer/internal'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { afterEach, expect, test, vi } from 'vitest'
 import { sealAnnouncement } from '../../src/overlay/announcement-envelope.js'

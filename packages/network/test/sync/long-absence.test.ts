@@ -1,4 +1,4 @@
-import { effectiveHaltOrders, refreshTimestamp } from '@instar/signer'
+import { effectiveHaltOrders, refreshTimestamp } from '@instar/signer/internal'
 import { afterEach, expect, test } from 'vitest'
 import { makeNetwork } from '../authors.js'
 import { signHaltDocument, signKeyRotation } from '../orders.js'

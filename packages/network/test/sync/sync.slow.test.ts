@@ -1,4 +1,4 @@
-import { toHex, type Json } from '@instar/core'
+import { toHex, type Json } from '@instar/formats'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { Stream } from '@libp2p/interface'
 import { lpStream } from '@libp2p/utils'

@@ -4,13 +4,13 @@ import { cp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
-import { InstarError, sha256Hex } from '@instar/core'
+import { InstarError, sha256Hex } from '@instar/formats'
 import {
   createEmptyTrustState,
   verifyTrustDocument as judge,
   listDocumentsToStore,
   type TrustState
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import { pino } from 'pino'
 import { afterEach, expect, test } from 'vitest'
 import { makeNetwork } from '../authors.js'

@@ -1,4 +1,4 @@
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import { pino } from 'pino'
 import { afterEach, expect, test } from 'vitest'
 import { makeNetwork, type TestNetwork } from '../authors.js'

@@ -1,5 +1,5 @@
 import { afterEach, expect, test, vi } from 'vitest'
-import { encodeDescriptor } from '@instar/core'
+import { encodeDescriptor } from '@instar/formats'
 import { createDescriptor, makeNetwork } from '../authors.js'
 import { signForkedVersion, signHaltDocument, signKeyRotation } from '../orders.js'
 import { startPeer, stopPeers } from '../peers.js'

@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs'
 import { copyFile, mkdir, readdir, rename, rm, type FileHandle } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { formatCount, ignoreErrorCode, ignoreMissingFile, InstarError, useAndClose } from '@instar/core'
+import { formatCount, ignoreErrorCode, ignoreMissingFile, InstarError, useAndClose } from '@instar/formats'
 import {
   assertNotRootInUserDirectory,
   dataPaths,

@@ -19,7 +19,8 @@ import {
   writeFile
 } from 'node:fs/promises'
 import { join } from 'node:path'
-import { ignoreMissingFile, toIsoTime, type PeerState } from '@instar/core'
+import type { PeerState } from '@instar/core'
+import { ignoreMissingFile, toIsoTime } from '@instar/formats'
 import { dataPaths, removeDirectory, translateDiskErrors, type DataPaths } from '@instar/disk'
 import { copyDatabase } from '@instar/disk/level'
 import {

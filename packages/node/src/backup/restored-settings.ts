@@ -5,14 +5,14 @@
 import { existsSync } from 'node:fs'
 import { copyFile, readFile } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
+import { carryOverOperatorRestrictions } from '@instar/core'
 import {
-  carryOverOperatorRestrictions,
   configKeyPrefixForEnvFilePath,
   ignoreMissingFile,
   maybeParseJson,
   toDatabaseBinding,
   useAndClose
-} from '@instar/core'
+} from '@instar/formats'
 import { replaceFileAtomically, type DataPaths } from '@instar/disk'
 import { toJournalRecord } from '../engine/engine.js'
 import { readStoredOperatorRestrictions } from '../engine/stored-stops.js'

@@ -3,18 +3,14 @@ import {
   buildRoutingTable,
   type CoreEvent,
   createPeerState,
-  describePhase,
   type Effect,
-  InstarError,
   isJournalEntry,
   type JournalEntry,
-  type Json,
-  messageOf,
-  type PeerConfig,
   type PeerState,
   type RoutingTable,
   step
 } from '@instar/core'
+import { describePhase, InstarError, type Json, messageOf, type PeerConfig } from '@instar/formats'
 import type { Logger } from 'pino'
 import type { Journal } from '../storage/journal.js'
 import type { FaultInjector } from './faults.js'

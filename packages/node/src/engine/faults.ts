@@ -1,5 +1,6 @@
 import { writeSync } from 'node:fs'
-import { InstarError, type CoreEvent, type Effect, type Phase } from '@instar/core'
+import type { CoreEvent, Effect } from '@instar/core'
+import { InstarError, type Phase } from '@instar/formats'
 import { listDescendantPids } from '@instar/sandbox'
 
 /**

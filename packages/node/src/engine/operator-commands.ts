@@ -1,10 +1,5 @@
-import {
-  findOperatorCommandBlocker,
-  findRetirementBlocker,
-  InstarError,
-  omitUndefined,
-  type OperatorCommandKind
-} from '@instar/core'
+import { findOperatorCommandBlocker, findRetirementBlocker, type OperatorCommandKind } from '@instar/core'
+import { InstarError, omitUndefined } from '@instar/formats'
 import type { Engine } from './engine.js'
 
 /**

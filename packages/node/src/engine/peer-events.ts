@@ -1,5 +1,6 @@
 import { EventEmitter } from 'node:events'
-import type { Announcement, Effect } from '@instar/core'
+import type { Effect } from '@instar/core'
+import type { Announcement } from '@instar/formats'
 import type { MethodFault } from '@instar/host'
 import type { StateRehearsalProgress, SwitchStageDetail } from '@instar/driver'
 

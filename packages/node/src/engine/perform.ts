@@ -1,25 +1,27 @@
 import { readFile } from 'node:fs/promises'
+import type {
+  CoreEvent,
+  DatabaseCheckOutcome,
+  Effect,
+  EffectOutcome,
+  MachineMeasurement,
+  ProbeOutcome,
+  ProgramCheckOutcome
+} from '@instar/core'
 import {
   type AnnouncementContent,
   type CodeRef,
-  type CoreEvent,
   createFailureReason,
-  type DatabaseCheckOutcome,
-  type Effect,
-  type EffectOutcome,
   type ErrorCode,
   errorToReason,
   type HostPlan,
   type InstarError,
-  type MachineMeasurement,
   messageOf,
   omitUndefined,
-  type ProbeOutcome,
   type Program,
-  type ProgramCheckOutcome,
   type ScheduleDecision,
   type ScheduleInputs
-} from '@instar/core'
+} from '@instar/formats'
 import {
   isKilledProcessError,
   listConversionModules,

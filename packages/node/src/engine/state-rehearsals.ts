@@ -1,18 +1,15 @@
 import {
   buildRehearsalPlans,
   describeInconclusiveVersion,
-  errorToReason,
   findHaltOrFork,
-  fullTextOf,
-  InstarError,
   nextUpgradeVersion,
-  omitUndefined,
   type StoredTestResults,
   toStoredTestResults,
   type PeerState,
   type RehearsalHostPlans,
   type RehearsalOutcome
 } from '@instar/core'
+import { errorToReason, fullTextOf, InstarError, omitUndefined } from '@instar/formats'
 import {
   isKilledProcessError,
   type StateRehearsalProgress,

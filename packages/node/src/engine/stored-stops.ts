@@ -1,11 +1,6 @@
 import { readFile } from 'node:fs/promises'
-import {
-  decodeJournal,
-  ignoreMissingFile,
-  maybeParseJson,
-  omitUndefined,
-  type StoredOperatorRestrictions
-} from '@instar/core'
+import type { StoredOperatorRestrictions } from '@instar/core'
+import { decodeJournal, ignoreMissingFile, maybeParseJson, omitUndefined } from '@instar/formats'
 import type { DataPaths } from '@instar/disk'
 import { toJournalEntries } from './engine.js'
 import * as z from 'zod'

@@ -5,7 +5,7 @@ import {
   mainEndpointName,
   readyCheckTimeoutMs,
   resolveHealthPolicy
-} from '@instar/core'
+} from '@instar/formats'
 import {
   checkListener,
   ContractRoutes,

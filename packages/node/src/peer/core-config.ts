@@ -1,4 +1,4 @@
-import { instarVersion, omitUndefined, type PeerConfig } from '@instar/core'
+import { instarVersion, omitUndefined, type PeerConfig } from '@instar/formats'
 import { peerIdOfAddress } from '@instar/network'
 import { withPolicyDefaults } from '../operator/schema/policy-schema.js'
 import { thisPlatform } from './machine.js'

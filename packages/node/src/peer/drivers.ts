@@ -1,7 +1,7 @@
 // A peer runs either a class or a program. The driver for classes is built in, and the one for programs is a plug-in. The core sends a
 // `HostPlan` that says what to run, and the first such plan selects the driver.
 
-import { createFailureReason, type HostPlan, InstarError } from '@instar/core'
+import { createFailureReason, type HostPlan, InstarError } from '@instar/formats'
 import type { Driver, DriverContext, PluggedDriver } from '@instar/driver'
 import { RecentQuerySampler, RecentReadSampler } from '@instar/gateway'
 import { beginClassBackup } from '../backup/copy-peer.js'

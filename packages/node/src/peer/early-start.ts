@@ -4,14 +4,14 @@
 
 import { readFile } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
+import { findEarlyStartPlan } from '@instar/core'
 import {
-  findEarlyStartPlan,
   findMembersPlaceholders,
   listPlanModules,
   listPlanPrograms,
   type CodeRef,
   type HostPlan
-} from '@instar/core'
+} from '@instar/formats'
 import type { PeerComponents } from './parts.js'
 
 /**

@@ -1,4 +1,5 @@
-import { type CoreEvent, isAdmitted, type JournalEntry, type Json, omitUndefined } from '@instar/core'
+import { type CoreEvent, isAdmitted, type JournalEntry } from '@instar/core'
+import { type Json, omitUndefined } from '@instar/formats'
 import type { DriverModule } from '@instar/driver'
 import type { SandboxAvailability } from '@instar/sandbox'
 import { Overlay, RejectionCounter, syncProtocol, type OnlineSigner } from '@instar/network'

@@ -1,12 +1,5 @@
-import {
-  chainIdPrefixOf,
-  classAtVersion,
-  instarVersion,
-  isAdmittedPeer,
-  lowestRunnableVersion,
-  noServiceClassName,
-  omitUndefined
-} from '@instar/core'
+import { isAdmittedPeer, lowestRunnableVersion, noServiceClassName } from '@instar/core'
+import { chainIdPrefixOf, classAtVersion, instarVersion, omitUndefined } from '@instar/formats'
 import type { Overlay } from '@instar/network'
 import {
   helloAddressesMax,
@@ -15,7 +8,7 @@ import {
   sortByReachability,
   type RpcHello
 } from '@instar/rpc'
-import { effectiveAdmissionRules, type TrustState } from '@instar/signer'
+import { effectiveAdmissionRules, type TrustState } from '@instar/signer/internal'
 import { sampleClocks } from '../clock.js'
 import type { Engine } from '../engine/engine.js'
 

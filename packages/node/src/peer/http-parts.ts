@@ -1,4 +1,4 @@
-import { findCalledContractId, mainEndpointName, messageOf } from '@instar/core'
+import { findCalledContractId, mainEndpointName, messageOf } from '@instar/formats'
 import { translateDiskErrors } from '@instar/disk'
 import type { MemberProtocolHandler, RunningListener } from '@instar/gateway'
 import type { HttpSettings } from '@instar/gateway/control'

@@ -1,4 +1,5 @@
-import { classAtVersion, invariant, isAdmitted } from '@instar/core'
+import { isAdmitted } from '@instar/core'
+import { classAtVersion, invariant } from '@instar/formats'
 import type { CallHealthMonitor, ProgramGate } from '@instar/driver'
 import {
   MemberCallProxy,

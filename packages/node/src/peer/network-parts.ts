@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto'
-import { isAdmittedPeer, isLive, omitUndefined, type RosterEntry, satisfiesInstarRequirement } from '@instar/core'
+import { isAdmittedPeer, isLive, type RosterEntry } from '@instar/core'
+import { omitUndefined, satisfiesInstarRequirement } from '@instar/formats'
 import {
   AdmissionService,
   AnnouncementService,
@@ -16,7 +17,7 @@ import {
   TrustUpdateTopic,
   UnreadableDataTracker
 } from '@instar/network'
-import { releasesSupportingAdmissionPages } from '@instar/signer'
+import { releasesSupportingAdmissionPages } from '@instar/signer/internal'
 import { monoMs, sampleClocks, wallMs } from '../clock.js'
 import { RollOutHistoryRecorder } from '../operator/roll-out/history.js'
 import { MemberDetailsFetcher } from '../operator/status/member-details.js'

@@ -1,4 +1,4 @@
-import { CallError, endpointsOf, instarVersion, mainEndpointName } from '@instar/core'
+import { CallError, endpointsOf, instarVersion, mainEndpointName } from '@instar/formats'
 import { EndpointListeners, TcpListener, type TcpListenerInit } from '@instar/gateway'
 import type { TcpSettings } from '@instar/gateway/control'
 import { copyPeerForBackup } from '../backup/copy-peer.js'

@@ -1,11 +1,11 @@
+import { lowestRunnableVersion } from '@instar/core'
 import {
   CallError,
   findCalledContractId,
   InstarError,
   listVersionsWithContract,
-  lowestRunnableVersion,
   type ClassNameAndVersion
-} from '@instar/core'
+} from '@instar/formats'
 import type { Driver } from '@instar/driver'
 import type { PeerRpcService } from '@instar/gateway'
 import type { ClientOf, Contract } from '@instar/simulator-runtime'

@@ -3,7 +3,8 @@
 // the engine is in the middle of a state change.
 
 import { isDeepStrictEqual } from 'node:util'
-import { classAtVersion, messageOf, type PeerState } from '@instar/core'
+import type { PeerState } from '@instar/core'
+import { classAtVersion, messageOf } from '@instar/formats'
 import type { MemberListWatcher } from '@instar/gateway'
 import type { Member } from '@instar/simulator-runtime'
 import { TypedEventEmitter, type EventHandler } from '@libp2p/interface'

@@ -1,12 +1,6 @@
 import { mkdir } from 'node:fs/promises'
-import {
-  firstStartWaitReason,
-  InstarError,
-  instarVersion,
-  isSwitchingPhase,
-  mayBeMigratingData,
-  noServiceClassName
-} from '@instar/core'
+import { firstStartWaitReason, mayBeMigratingData, noServiceClassName } from '@instar/core'
+import { InstarError, instarVersion, isSwitchingPhase } from '@instar/formats'
 import type { RunningListener } from '@instar/gateway'
 import { isHostCommand, killOrphanedHosts, listInstallationPaths } from '@instar/host'
 import { loadStateVersion } from '@instar/driver'

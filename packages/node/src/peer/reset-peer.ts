@@ -1,13 +1,7 @@
 import { copyFile, mkdir, rename, rm } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import {
-  carryOverOperatorRestrictions,
-  errorCodeOf,
-  InstarError,
-  type JournalEntry,
-  omitUndefined,
-  useAndClose
-} from '@instar/core'
+import { carryOverOperatorRestrictions, type JournalEntry } from '@instar/core'
+import { errorCodeOf, InstarError, omitUndefined, useAndClose } from '@instar/formats'
 import { dataPaths, pathExists, syncPath, translateDiskErrors } from '@instar/disk'
 import { findFolderBinding } from '@instar/driver/files'
 import { isLoopbackHost } from '@instar/gateway/control'

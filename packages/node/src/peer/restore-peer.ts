@@ -1,17 +1,19 @@
 import {
-  classAtVersion,
   createPeerState,
-  describeSnapshotCoverage,
   findRestoreBlocker,
-  InstarError,
-  omitUndefined,
   step,
-  useAndClose,
   type CoreEvent,
   type JournalEntry,
-  type OldStateBackup,
   type PeerState
 } from '@instar/core'
+import {
+  classAtVersion,
+  describeSnapshotCoverage,
+  InstarError,
+  omitUndefined,
+  useAndClose,
+  type OldStateBackup
+} from '@instar/formats'
 import { loadStateVersion } from '@instar/driver'
 import { TrustService } from '@instar/network'
 import { openDataDirectory, type DataDirectory } from '@instar/network/store'

@@ -1,13 +1,6 @@
 import { randomUUID } from 'node:crypto'
-import {
-  type CodeRef,
-  createFailureReason,
-  type HostPlan,
-  isAdmittedPeer,
-  listVersionBundles,
-  lowestRunnableVersion,
-  omitUndefined
-} from '@instar/core'
+import { isAdmittedPeer, lowestRunnableVersion } from '@instar/core'
+import { type CodeRef, createFailureReason, type HostPlan, listVersionBundles, omitUndefined } from '@instar/formats'
 import { isDiskFull, ScratchFolderManager } from '@instar/disk'
 import { CallHealthMonitor, CallRateMonitor, type Driver, type ServiceExit, StateTableChecker } from '@instar/driver'
 import {
@@ -23,7 +16,7 @@ import { StateSizeMeter } from '../storage/state-size.js'
 import { BundleExchange, isBundleStillPropagating, listBundleSources } from '@instar/network'
 import { BundleStore } from '@instar/network/store'
 import { readBootId } from '@instar/sandbox'
-import { isValidAuthorPass } from '@instar/signer'
+import { isValidAuthorPass } from '@instar/signer/internal'
 import { WebAssetTracker } from '../storage/asset-releases.js'
 import { DiskCleaner } from '../storage/cleaner.js'
 import { DataFolderMonitor } from '../storage/data-folder-monitor.js'

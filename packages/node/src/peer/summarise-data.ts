@@ -1,4 +1,5 @@
-import { type CoreEvent, createPeerState, step, useAndClose } from '@instar/core'
+import { type CoreEvent, createPeerState, step } from '@instar/core'
+import { useAndClose } from '@instar/formats'
 import { TrustService } from '@instar/network'
 import { openDataDirectory } from '@instar/network/store'
 import { pino } from 'pino'

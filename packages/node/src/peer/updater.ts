@@ -2,19 +2,18 @@ import { execFile } from 'node:child_process'
 import { copyFile, mkdir, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
+import type { InstarUpdateTask, LauncherReport } from '@instar/core'
 import {
   createFailureReason,
   extractErrorLine,
   formatHintToRaiseTimeout,
   ignoreMissingFile,
-  type InstarUpdateTask,
   instarVersion,
-  type LauncherReport,
   messageOf,
   type Reason,
   stripFullStop,
   toOneLine
-} from '@instar/core'
+} from '@instar/formats'
 import {
   dataPaths,
   isDiskFull,

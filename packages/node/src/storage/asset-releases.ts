@@ -5,18 +5,15 @@
 import { hash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { findOperatorRestriction, isVersionOfOtherChannel, type PeerState, type RoutingTable } from '@instar/core'
 import {
   assetIndexPath,
   classAtVersion,
-  findOperatorRestriction,
-  isVersionOfOtherChannel,
   maybeParseJson,
   messageOf,
   parseAssetIndex,
-  type BundleManifest,
-  type PeerState,
-  type RoutingTable
-} from '@instar/core'
+  type BundleManifest
+} from '@instar/formats'
 import { replaceFileAtomically } from '@instar/disk'
 import type { AssetSet, ServedAssets } from '@instar/gateway/http'
 import type { BundleStore } from '@instar/network/store'

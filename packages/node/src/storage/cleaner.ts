@@ -1,6 +1,6 @@
 import { lstat, readdir, readFile } from 'node:fs/promises'
 import { basename, join, relative } from 'node:path'
-import { ignoreMissingFile, maybeParseJson, messageOf, type OldStateBackup } from '@instar/core'
+import { ignoreMissingFile, maybeParseJson, messageOf, type OldStateBackup } from '@instar/formats'
 import {
   measureFolderBytesWithinBudget,
   removeDirectory,

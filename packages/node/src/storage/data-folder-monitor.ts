@@ -1,6 +1,6 @@
 import { closeSync, existsSync, fstatSync, openSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf } from '@instar/formats'
 import { assertNotRootInUserDirectory, dataPaths, isDiskFull, symlinkSafeFs, translateDiskErrors } from '@instar/disk'
 import {
   assertNotOverwrittenByOlderCopy,

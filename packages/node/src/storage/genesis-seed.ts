@@ -1,6 +1,6 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { InstarError, messageOf, parseBundleManifest } from '@instar/core'
+import { InstarError, messageOf, parseBundleManifest } from '@instar/formats'
 import * as z from 'zod'
 
 /**

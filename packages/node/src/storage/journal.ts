@@ -1,6 +1,6 @@
 import { open, readFile, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { decodeJournal, encodeJournalRecord, ignoreMissingFile, InstarError, type Json } from '@instar/core'
+import { decodeJournal, encodeJournalRecord, ignoreMissingFile, InstarError, type Json } from '@instar/formats'
 import { AppendOnlyFile, syncPath, translateDiskErrors, writeSynced } from '@instar/disk'
 
 /** The format number of the entries that this release writes (§16). */

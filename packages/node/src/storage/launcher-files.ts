@@ -3,7 +3,7 @@
 
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { errorCodeOf, isNewerThanThisInstar, maybeParseJson } from '@instar/core'
+import { errorCodeOf, isNewerThanThisInstar, maybeParseJson } from '@instar/formats'
 import { dataPaths } from '@instar/disk'
 
 /** A release of Instar that an update has delivered to this peer, as recorded in the launcher's files `current`, `previous` and `candidate`. */

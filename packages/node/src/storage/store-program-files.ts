@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import type { BundleManifest } from '@instar/core'
+import type { BundleManifest } from '@instar/formats'
 import { bundleStoreFolderOf } from '@instar/disk'
 import { BundleStore } from '@instar/network/store'
 

@@ -1,4 +1,4 @@
-import { listVersionBundles, parseDescriptor } from '@instar/core'
+import { listVersionBundles, parseDescriptor } from '@instar/formats'
 
 /** Returns the ids of the bundles that the descriptors use, from the version `from` on. */
 export function collectBundleIds(descriptors: readonly Uint8Array[], from = 1): ReadonlySet<string> {

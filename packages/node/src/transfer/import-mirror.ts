@@ -1,4 +1,4 @@
-import { InstarError, manifestBytesMax, maybeParseJson, parseBundleManifest } from '@instar/core'
+import { InstarError, manifestBytesMax, maybeParseJson, parseBundleManifest } from '@instar/formats'
 import {
   createEmptyTrustState,
   documentBytesMax,
@@ -6,7 +6,7 @@ import {
   restoreTrustState,
   type TrustState,
   verifyTrustDocument
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import * as z from 'zod'
 import { exportedAnnouncementsMax } from '../operator/control/exported-announcements.js'
 import { toDocumentVerdict } from '../operator/control/trust-documents.js'

@@ -2,7 +2,7 @@ import { constants, existsSync, statSync } from 'node:fs'
 import { open, realpath, type FileHandle } from 'node:fs/promises'
 import { resolve, join, sep } from 'node:path'
 import { buffer } from 'node:stream/consumers'
-import { bundleChunkBytes, errorCodeOf, InstarError, messageOf, useAndClose } from '@instar/core'
+import { bundleChunkBytes, errorCodeOf, InstarError, messageOf, useAndClose } from '@instar/formats'
 import { listTarFiles, type FileByteRange } from './mirror-tar.js'
 import { createWebClient, type ProxyEnvironment } from './web-client.js'
 

@@ -5,7 +5,7 @@ import { createReadStream } from 'node:fs'
 import { stat, writeFile } from 'node:fs/promises'
 import { text } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
-import { InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf } from '@instar/formats'
 import { replaceFileAtomically, translateDiskErrors } from '@instar/disk'
 import { extract, pack, type Header } from 'tar-stream'
 

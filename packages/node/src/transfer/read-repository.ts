@@ -2,9 +2,9 @@
 // check: the peer verifies each document again. A running peer never loads this module.
 import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { InstarError, messageOf, toOneLine } from '@instar/core'
+import { InstarError, messageOf, toOneLine } from '@instar/formats'
 import { createTemporaryFolder, resolveTemporaryRoot, translateDiskErrors } from '@instar/disk'
-import { delegatedRoles, documentBytesMax, type TrustState } from '@instar/signer'
+import { delegatedRoles, documentBytesMax, type TrustState } from '@instar/signer/internal'
 import { Updater, type Fetcher } from 'tuf-js'
 import { DownloadHTTPError } from 'tuf-js/dist/error.js'
 import { createMirrorFileError, type MirrorFetcher } from './mirror-fetcher.js'

@@ -1,4 +1,5 @@
-import { ignore, isNewerAnnouncement, omitUndefined, type Announcement, type Verdict } from '@instar/core'
+import { isNewerAnnouncement } from '@instar/core'
+import { ignore, omitUndefined, type Announcement, type Verdict } from '@instar/formats'
 import {
   AdmissionChecker,
   isAdmissionValid,

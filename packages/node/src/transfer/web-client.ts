@@ -4,7 +4,7 @@
 import http, { type IncomingMessage } from 'node:http'
 import https from 'node:https'
 import { createSecureContext, getCACertificates } from 'node:tls'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 
 /** The environment variables of a process, from which the client reads the proxy settings. */
 export type ProxyEnvironment = Readonly<Record<string, string | undefined>>

@@ -1,11 +1,5 @@
-import {
-  defaultPolicy,
-  defaultTiming,
-  InstarError,
-  toStoredTestResults,
-  type JournalEntry,
-  type PeerConfig
-} from '@instar/core'
+import { toStoredTestResults, type JournalEntry } from '@instar/core'
+import { defaultPolicy, defaultTiming, InstarError, type PeerConfig } from '@instar/formats'
 import { pino } from 'pino'
 import { expect, test } from 'vitest'
 import { Engine, logEntry } from '../../src/engine/engine.js'

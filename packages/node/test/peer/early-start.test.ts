@@ -1,4 +1,4 @@
-import type { HostPlan } from '@instar/core'
+import type { HostPlan } from '@instar/formats'
 import { expect, test } from 'vitest'
 import { awaitEarlyServiceStart, mightUseMemberList } from '../../src/peer/early-start.js'
 import { PeerEvents } from '../../src/engine/peer-events.js'

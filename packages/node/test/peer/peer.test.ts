@@ -1,7 +1,7 @@
 import { access, mkdir, mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { encodeTicket } from '@instar/core'
+import { encodeTicket } from '@instar/formats'
 import { openDataDirectory } from '@instar/network/store'
 import { pino } from 'pino'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'

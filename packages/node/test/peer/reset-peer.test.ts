@@ -1,6 +1,6 @@
 import { appendFile, mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { useAndClose } from '@instar/core'
+import { useAndClose } from '@instar/formats'
 import { createTemporaryFolder } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
 import { afterEach, beforeEach, expect, it } from 'vitest'

@@ -1,9 +1,10 @@
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { classAtVersion, sha256Hex, type PeerState, type RoutingTable } from '@instar/core'
+import type { PeerState, RoutingTable } from '@instar/core'
+import { classAtVersion, sha256Hex } from '@instar/formats'
 import { expect, onTestFinished, test } from 'vitest'
-import { asPatch, classUpgrade, createLogOfUpgrades, patchOfCounter2 } from '../../../core/test/descriptors.js'
+import { asPatch, classUpgrade, createLogOfUpgrades, patchOfCounter2 } from '../../../formats/test/descriptors.js'
 import { assetRetentionMs, releasesWithRetainedAssetsMax, WebAssetTracker } from '../../src/storage/asset-releases.js'
 
 const toId = (version: number, length = 20) => `${version}`.padStart(length, '0')

@@ -1,6 +1,6 @@
 import { cp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { InstarError, sha256Hex } from '@instar/core'
+import { InstarError, sha256Hex } from '@instar/formats'
 import { createTemporaryFolder } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
 import fc from 'fast-check'

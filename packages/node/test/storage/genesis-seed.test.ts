@@ -1,7 +1,7 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { computeBundleId, encodeBundleManifest, sha256Hex } from '@instar/core'
+import { computeBundleId, encodeBundleManifest, sha256Hex } from '@instar/formats'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { readGenesisSeed, writeGenesisSeed, type GenesisSeed } from '../../src/storage/genesis-seed.js'
 

@@ -1,7 +1,7 @@
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { instarVersion } from '@instar/core'
+import { instarVersion } from '@instar/formats'
 import { expect, it, onTestFinished } from 'vitest'
 import { shouldLaunchNewerInstar } from '../../src/storage/launcher-files.js'
 import { thisPlatform } from '../../src/peer/machine.js'

@@ -1,7 +1,7 @@
 import { chown, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir, userInfo } from 'node:os'
 import { join } from 'node:path'
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import { toDiskError, toPathError } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
 import { afterEach, beforeEach, expect, test } from 'vitest'

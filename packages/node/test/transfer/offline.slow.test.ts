@@ -1,11 +1,17 @@
 import { execFileSync } from 'node:child_process'
 import { readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { bundleChunkBytes, computeBundleId, encodeBundleManifest, sha256Hex, type BundleManifest } from '@instar/core'
+import {
+  bundleChunkBytes,
+  computeBundleId,
+  encodeBundleManifest,
+  sha256Hex,
+  type BundleManifest
+} from '@instar/formats'
 import { dataPaths } from '@instar/disk'
 import { readStoredAnnouncement, sealAnnouncement } from '@instar/network'
 import { BundleStore } from '@instar/network/store'
-import { restoreTrustState, trustFreshUntilMs } from '@instar/signer'
+import { restoreTrustState, trustFreshUntilMs } from '@instar/signer/internal'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'

@@ -1,3 +1,4 @@
+import { matchesClassInCertificate } from '@instar/core'
 import {
   buildPastSimulationChain,
   classAtVersion,
@@ -13,7 +14,6 @@ import {
   listVersionsWithContract,
   lowestServableVersion,
   mainEndpointName,
-  matchesClassInCertificate,
   previousVersionOnUpgradePath,
   resolvePastSimulationCode,
   sourceVersionOf,
@@ -23,7 +23,7 @@ import {
   type ClassNameAndVersion,
   type ClassUpgrade,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { PeerProgress } from '../roll-out/roll-out.js'
 import { createBadInputError, type SourceVersionOptions } from './inputs.js'
 import type { QuestionForAuthor } from './questions.js'

@@ -20,7 +20,7 @@ import {
   takesPartInRollOut,
   versionEntryOf,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import { listReleaseParents, type ReleaseAncestry } from './release-position.js'
 import {

@@ -10,7 +10,7 @@ import {
   InstarError,
   omitUndefined,
   shortenCommit
-} from '@instar/core'
+} from '@instar/formats'
 import { type BuiltClass, createBadInputError } from './inputs.js'
 import type { MergeState } from './source-commits.js'
 

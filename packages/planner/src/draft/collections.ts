@@ -3,7 +3,7 @@
 
 import type { CollectionsSummary } from '@instar/bundler'
 import { compareCollections, findCollectionMismatch } from '@instar/bundler/collections'
-import { classesAtVersion, haveCompatibleState, InstarError, type Descriptor } from '@instar/core'
+import { classesAtVersion, haveCompatibleState, InstarError, type Descriptor } from '@instar/formats'
 import {
   createBadInputError,
   maybeLoadPublishedClass,

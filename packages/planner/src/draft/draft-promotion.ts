@@ -1,4 +1,5 @@
 // Decides what `instar promote` publishes: a new version with the bundles of an earlier one, for other channels (§4).
+import { listDeclaredDataLosses } from '@instar/core'
 import {
   channelsOf,
   classesAtVersion,
@@ -7,7 +8,6 @@ import {
   findReleasePromotedByVersion,
   findSupersedingVersion,
   joinReleaseNotes,
-  listDeclaredDataLosses,
   splitReleaseNotes,
   listVersionsWithAncestors,
   newestVersionInChannel,
@@ -15,7 +15,7 @@ import {
   takesPartInRollOut,
   versionEntryOf,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import { canUseStateWithoutTransform, hasSameContracts, inferExtraVersionsToUpgradeFrom } from './channel-checks.js'
 import {
   chooseReleaseAncestry,

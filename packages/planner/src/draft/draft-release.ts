@@ -16,7 +16,7 @@ import {
   sourceVersionOf,
   stableChannel,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import { listAuthorQuestionsAboutRetiringVersions } from './affected-callers.js'
 import { draftUpgrade, type ReleaseDraft } from './draft-upgrade.js'

@@ -18,7 +18,7 @@ import {
   stableChannel,
   versionEntryOf,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import { draftUpgrade, type ReleaseDraft } from './draft-upgrade.js'
 import { listClassBundleIds, type ModuleWithSourceVersion } from './superseding.js'
 import { computeReleaseAncestry, type ReleaseAncestry } from './release-position.js'

@@ -35,7 +35,7 @@ import {
   type Descriptor,
   type MigrationSteps,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import { assertCalledContractsAreServed, findLowestServedVersion } from './affected-callers.js'
 import {
   assertUsesOnlySupportedFeatures,

@@ -2,7 +2,7 @@
 // gone. So a release must repeat each of these options, or turn it off by name.
 
 import type { ModuleMetadata } from '@instar/bundler'
-import { InstarError, sourceVersionOf } from '@instar/core'
+import { InstarError, sourceVersionOf } from '@instar/formats'
 import type { ReleaseDraft } from './draft-upgrade.js'
 import { maybeLoadPublishedClass, type BuiltClass, type PlannerContext } from './inputs.js'
 

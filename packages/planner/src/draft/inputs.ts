@@ -13,7 +13,7 @@ import {
   type Strategy,
   type SystemRequirements,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 
 /** The built code of an author's module, or of a class in a published version. `source` is the name by which messages refer to this code. */

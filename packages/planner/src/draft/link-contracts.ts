@@ -17,7 +17,7 @@ import {
   type InstarError,
   type Json,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import { type BuiltClass, createBadInputError, maybeLoadPublishedClass, type PlannerContext } from './inputs.js'
 
 // A module contains copies of the contracts that it calls, but not their version numbers. These functions find the published contract for

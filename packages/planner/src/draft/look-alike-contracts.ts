@@ -11,7 +11,7 @@ import {
   sourceVersionOf,
   type ClassUpgrade,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import { listServiceMembers } from '../roll-out/roll-out.js'
 import { findLowestServedVersion } from './affected-callers.js'
 import type { ReleaseDraft } from './draft-upgrade.js'

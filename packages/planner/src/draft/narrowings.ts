@@ -2,7 +2,7 @@
 
 import type { ValidatorDifference } from '@instar/bundler'
 import { compareContracts } from '@instar/bundler/contracts'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import { listNarrowedMethods, suggestNarrowing, type ClassChange } from './class-change.js'
 import { maybeLoadPublishedClass, type BuiltClass, type PlannerContext, type ReleaseSettings } from './inputs.js'
 

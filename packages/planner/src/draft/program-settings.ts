@@ -1,6 +1,6 @@
 // Compares the settings of two releases of a program. The plan shows the differences, because inherited settings are easy to overlook.
 
-import { classesAtVersion, isSameJson, takesPartInRollOut, type ClassUpgrade, type Program } from '@instar/core'
+import { classesAtVersion, isSameJson, takesPartInRollOut, type ClassUpgrade, type Program } from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import { listLiveServiceMembers } from '../roll-out/roll-out.js'
 import type { ReleaseDraft } from './draft-upgrade.js'

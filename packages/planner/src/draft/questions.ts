@@ -1,7 +1,7 @@
 // Instar cannot know which version's source code a release is based on, or which versions' data the new code can read. So Instar asks the
 // author, and reports all questions together in one error.
 
-import { InstarError, isMigrationStepFileName } from '@instar/core'
+import { InstarError, isMigrationStepFileName } from '@instar/formats'
 import { migrationStepWildcard, type SourceVersionOptions } from './inputs.js'
 
 /** A question about a release that only its author can answer. */

@@ -1,7 +1,7 @@
 // `ctx.redirect` ends a method, unless the bundle has the authoring functions of Instar 0.5.0. So the same source can behave differently
 // after its next build.
 
-import { sourceVersionOf } from '@instar/core'
+import { sourceVersionOf } from '@instar/formats'
 import type { ReleaseDraft } from './draft-upgrade.js'
 import { maybeLoadPublishedClass, type BuiltClass, type PlannerContext } from './inputs.js'
 

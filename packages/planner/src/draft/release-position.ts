@@ -21,7 +21,7 @@ import {
   stableChannel,
   versionEntryOf,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import {
   findNewestStableVersion,

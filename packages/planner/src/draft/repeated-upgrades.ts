@@ -23,7 +23,7 @@ import {
   type ClassUpgrade,
   type Descriptor,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import { listServiceMembers } from '../roll-out/roll-out.js'
 import { findLowestServedVersion } from './affected-callers.js'
 import {

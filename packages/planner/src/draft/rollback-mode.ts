@@ -4,7 +4,7 @@ import {
   upgradeSharesState,
   validateReplicatedUpgrade,
   type ClassUpgrade
-} from '@instar/core'
+} from '@instar/formats'
 import type { ClassChange } from './class-change.js'
 import { createBadInputError } from './inputs.js'
 

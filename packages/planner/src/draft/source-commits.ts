@@ -1,4 +1,4 @@
-import { classesAtVersion, splitReleaseNotes, type SourceCommit, type VersionLog } from '@instar/core'
+import { classesAtVersion, splitReleaseNotes, type SourceCommit, type VersionLog } from '@instar/formats'
 import type { PlannerContext, ReleaseSettings } from './inputs.js'
 
 /** A recorded commit, and the ISO time of the first release that has recorded it. */

@@ -1,7 +1,7 @@
 // Peers run migration steps in the order of their names, and that order can never change. Tools such as Flyway instead sort by the leading
 // number, which can have several parts. For example, the two orders differ for `V1__table` and `V1.1__column`.
 
-import { type MigrationSteps, sortMigrationStepNames } from '@instar/core'
+import { type MigrationSteps, sortMigrationStepNames } from '@instar/formats'
 import { createBadInputError } from './inputs.js'
 
 /** Matches a prefix and a number, as in `V1.2`, `V1_2` or `2024-01-31`. In `001_2fa`, the number is only `001`, because the `2` begins a word. */

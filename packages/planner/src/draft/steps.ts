@@ -19,7 +19,7 @@ import {
   type ClassLineage,
   type MigrationSteps,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import { isReverted } from '../roll-out/roll-out.js'
 import {
   createBadInputError,

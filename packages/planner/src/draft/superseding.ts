@@ -24,7 +24,7 @@ import {
   type ClassUpgrade,
   type Program,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { ClassChange } from './class-change.js'
 import { listDefaultSourceVersions, type ReleaseAncestry } from './release-position.js'
 import { type BuiltClass, createBadInputError } from './inputs.js'

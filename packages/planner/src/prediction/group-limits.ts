@@ -1,10 +1,5 @@
-import {
-  type AvailabilityGroup,
-  explainReplicasWithoutGroup,
-  formatCount,
-  formatShortPeerIds,
-  type RemotePeerAttributes
-} from '@instar/core'
+import { type AvailabilityGroup, explainReplicasWithoutGroup } from '@instar/core'
+import { formatCount, formatShortPeerIds, type RemotePeerAttributes } from '@instar/formats'
 import { wait } from '@instar/scheduler'
 import {
   estimateTrialMs,

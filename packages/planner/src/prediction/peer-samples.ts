@@ -1,10 +1,5 @@
-import {
-  peerIdsPerRowMax,
-  rollOutPositionBuckets,
-  roundRollOutPosition,
-  type PeerCountRow,
-  type RemotePeerAttributes
-} from '@instar/core'
+import { roundRollOutPosition } from '@instar/core'
+import { peerIdsPerRowMax, rollOutPositionBuckets, type PeerCountRow, type RemotePeerAttributes } from '@instar/formats'
 import { isActiveInRollOut } from './planned-peer.js'
 
 /**

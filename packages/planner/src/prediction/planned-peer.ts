@@ -1,8 +1,8 @@
+import type { AvailabilityGroup } from '@instar/core'
 import {
   fullTextOf,
   requiredHealthyDurationMs,
   waveOverheadMs,
-  type AvailabilityGroup,
   type ClassUpgrade,
   type CodeRef,
   type LocalPeerAttributes,
@@ -10,7 +10,7 @@ import {
   type ScheduleDecision,
   type ScheduleInputs,
   type Strategy
-} from '@instar/core'
+} from '@instar/formats'
 import { wait } from '@instar/scheduler'
 import { evaluateSchedule } from '@instar/scheduler/evaluate-schedule'
 

@@ -1,6 +1,6 @@
+import { type AvailabilityGroup, effectiveRunningVersion, hasService, listAvailabilityGroups } from '@instar/core'
 import {
   appendVersion,
-  type AvailabilityGroup,
   buildFutureSimulationChain,
   buildPastSimulationChain,
   type BundleManifest,
@@ -15,18 +15,15 @@ import {
   computeRollOutPosition,
   describeClassUpgrade,
   type Descriptor,
-  effectiveRunningVersion,
   findClassLineage,
   findClassUpgrade,
   formatDuration,
   formatShortPeerIds,
-  hasService,
   InstarError,
   type InstarUpdate,
   isLaterRelease,
   isMoreThanOneMinorVersionAhead,
   isRepairUnreachable,
-  listAvailabilityGroups,
   listChannelUpgradePath,
   listDatabaseVolumes,
   listSchedulingFunctions,
@@ -42,7 +39,7 @@ import {
   type UpgradeDescription,
   versionEntryOf,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import { listCallerWarnings } from '../draft/affected-callers.js'
 import { planChannelUpgradePaths, type ChannelUpgradePath } from '../draft/release-position.js'

@@ -12,7 +12,7 @@ import {
   type ClassUpgrade,
   type Descriptor,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 
 /** Lists what an upgrade requires of each peer, beyond the requirements of the version from which it starts. */
 export function listNewPeerRequirements(log: VersionLog, { classes, version, runtime }: Descriptor): string[] {

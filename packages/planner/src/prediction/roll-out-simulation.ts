@@ -11,6 +11,7 @@
 //
 // A small network needs no samples. Each of its peers has a queue of its own, and a scheduling function gets the same inputs as at that peer.
 
+import { roundRollOutPosition } from '@instar/core'
 import {
   buildUpgradeWaveOrder,
   flattenStrategy,
@@ -19,7 +20,6 @@ import {
   isInStage,
   listSchedulingFunctions,
   nextWindowOpeningMs,
-  roundRollOutPosition,
   toWavePeer,
   type CodeRef,
   type RemotePeerAttributes,
@@ -27,7 +27,7 @@ import {
   type SimpleStrategy,
   type Strategy,
   type WaveStatus
-} from '@instar/core'
+} from '@instar/formats'
 import { go, wait } from '@instar/scheduler'
 import { SimulatedGroupLimits } from './group-limits.js'
 import { createSampleForEachPeer, dividePeersIntoSamples, sampleToPeerCounts, type PeerSample } from './peer-samples.js'

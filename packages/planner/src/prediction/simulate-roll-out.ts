@@ -9,7 +9,7 @@ import {
   formatShortPeerIds,
   type RemotePeerAttributes,
   toWavePeer
-} from '@instar/core'
+} from '@instar/formats'
 import { isActiveInRollOut, type RollOutSimulationInit, type SimulatedRollOutPeer } from './planned-peer.js'
 import { RollOutSimulation } from './roll-out-simulation.js'
 

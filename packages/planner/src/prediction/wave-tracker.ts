@@ -6,7 +6,7 @@ import {
   sortIntoWaves,
   type WaveOrder,
   type WavePeer
-} from '@instar/core'
+} from '@instar/formats'
 
 /** A queue of the peers that are subject to the same limits of the `rolling` strategy. The peers are in roll-out order. */
 interface Queue {

@@ -1,5 +1,6 @@
 // Predicts from the announcements what members will do with a release. These are only predictions, because each peer decides from its own records.
 
+import { listPublishedUpdates } from '@instar/core'
 import {
   canApplyAfterSkippedVersions,
   canSkipBadUpgrade,
@@ -17,7 +18,6 @@ import {
   isMoreThanOneMinorVersionAhead,
   listBaselineMigrationSteps,
   listChannelUpgradePath,
-  listPublishedUpdates,
   listRequiredMigrationSteps,
   listUnappliedMigrationSteps,
   migrationStepsAtVersion,
@@ -28,7 +28,7 @@ import {
   versionEntryOf,
   type MigrationStepPlan,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import {
   describeVersionFailureAtPeer,

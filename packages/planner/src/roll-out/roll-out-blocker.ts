@@ -3,24 +3,26 @@
 import {
   buildAdviceToSkipVersion,
   buildProblemAdvice,
+  describeRemoteProblem,
+  isInconclusiveCode,
+  isWaitCode,
+  type Problem,
+  type Remedy
+} from '@instar/core'
+import {
   channelOf,
   channelsOf,
-  describeRemoteProblem,
   findInstarUpdate,
   findSupersedingVersion,
   InstarError,
   instarUpdateDowntimeMsMax,
-  isInconclusiveCode,
   isSwitchingOrOnTrial,
-  isWaitCode,
   listChannelUpgradePath,
   shortenPeerId,
   takesPartInRollOut,
   versionEntryOf,
-  type Problem,
-  type Remedy,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import {
   describeVersionFailureAtPeer,

@@ -1,21 +1,23 @@
 import {
-  channelOf,
   describeRemoteProblem,
-  findClassLineage,
-  findInstarUpdate,
   hasService,
   isInconclusiveCode,
+  listAnnouncedProblems,
+  type Problem
+} from '@instar/core'
+import {
+  channelOf,
+  findClassLineage,
+  findInstarUpdate,
   isRevertHalt,
   lacksUpgradePathInChannel,
   isRepairUnreachable,
-  listAnnouncedProblems,
   listChannelUpgradePath,
   newestVersionInChannel,
-  type Problem,
   stableChannel,
   takesPartInRollOut,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { NeighbourStatus, PeerStatus } from '@instar/node/control'
 
 // These functions derive from a peer's status how far the published versions have rolled out, and what that means for the next version.

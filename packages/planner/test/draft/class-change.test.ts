@@ -1,5 +1,5 @@
 import type { ContractSummary } from '@instar/bundler'
-import { classesAtVersion, type DeclaredHealthPolicy, omitUndefined } from '@instar/core'
+import { classesAtVersion, type DeclaredHealthPolicy, omitUndefined } from '@instar/formats'
 import { describe, expect, it } from 'vitest'
 import {
   deriveChangeFromPlainClass,

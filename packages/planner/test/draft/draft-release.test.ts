@@ -1,4 +1,4 @@
-import type { Program } from '@instar/core'
+import type { Program } from '@instar/formats'
 import { describe, expect, it, vi } from 'vitest'
 import { draftRelease, type ReleaseChoices, type ReleaseSource } from '../../src/draft/draft-release.js'
 import type { BuiltProgram } from '../../src/draft/inputs.js'

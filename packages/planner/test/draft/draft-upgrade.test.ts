@@ -1,5 +1,5 @@
 import type { ModuleMetadata, ProgramFiles } from '@instar/bundler'
-import { defaultModuleBundleId, defaultRuntimeRequirement, InstarError } from '@instar/core'
+import { defaultModuleBundleId, defaultRuntimeRequirement, InstarError } from '@instar/formats'
 import { describe, expect, it } from 'vitest'
 import { draftUpgrade, type DraftUpgradeInit, listTwinWarnings } from '../../src/draft/draft-upgrade.js'
 import { stripUpgradeCode } from '../../src/draft/inputs.js'

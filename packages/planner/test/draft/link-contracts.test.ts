@@ -1,5 +1,5 @@
 import type { ModuleMetadata } from '@instar/bundler'
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import { describe, expect, it } from 'vitest'
 import { hashContract, resolveCalledContracts } from '../../src/draft/link-contracts.js'
 import {

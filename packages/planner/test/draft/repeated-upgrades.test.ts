@@ -1,5 +1,5 @@
 import type { ModuleMetadata } from '@instar/bundler'
-import { InstarError, sourceVersionOf, type ClassUpgrade } from '@instar/core'
+import { InstarError, sourceVersionOf, type ClassUpgrade } from '@instar/formats'
 import { describe, expect, it } from 'vitest'
 import { draftRelease, type ReleaseChoices } from '../../src/draft/draft-release.js'
 import type { BuiltClass } from '../../src/draft/inputs.js'

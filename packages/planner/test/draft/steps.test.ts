@@ -1,4 +1,4 @@
-import type { MigrationSteps } from '@instar/core'
+import type { MigrationSteps } from '@instar/formats'
 import { describe, expect, it } from 'vitest'
 import { migrationStepWildcard, type SourceVersionOptions } from '../../src/draft/inputs.js'
 import { computeReleaseAncestry } from '../../src/draft/release-position.js'

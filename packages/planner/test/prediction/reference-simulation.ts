@@ -1,13 +1,8 @@
 // A slow and simple reference for the simulation. In each round, every waiting peer evaluates its whole schedule, including the waves.
 // The reference ignores the limits of groups, because the members of a real group take their turns in no fixed order.
 
-import {
-  flattenStrategy,
-  hasWaves,
-  nextWindowOpeningMs,
-  roundRollOutPosition,
-  type RemotePeerAttributes
-} from '@instar/core'
+import { roundRollOutPosition } from '@instar/core'
+import { flattenStrategy, hasWaves, nextWindowOpeningMs, type RemotePeerAttributes } from '@instar/formats'
 import {
   estimateTrialMs,
   evaluatePeerSchedule,

@@ -1,6 +1,6 @@
-import type { Program } from '@instar/core'
+import type { Program } from '@instar/formats'
 import { expect, it } from 'vitest'
-import { classUpgrade, createVersionLog } from '../../../core/test/descriptors.js'
+import { classUpgrade, createVersionLog } from '../../../formats/test/descriptors.js'
 import { listNewPeerRequirements } from '../../src/prediction/requirements.js'
 
 it('lists a release of Instar as a new requirement only once', () => {

@@ -1,4 +1,4 @@
-import { computeRollOutPosition, toLocalTime, type SimpleStrategy, type Strategy } from '@instar/core'
+import { computeRollOutPosition, toLocalTime, type SimpleStrategy, type Strategy } from '@instar/formats'
 import { factsOf, go, rolling as inTurn, wait, type ScheduleFunction } from '@instar/scheduler'
 import fc from 'fast-check'
 import { expect, test, vi } from 'vitest'

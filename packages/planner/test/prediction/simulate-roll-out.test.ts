@@ -1,4 +1,4 @@
-import type { Schedule, Strategy } from '@instar/core'
+import type { Schedule, Strategy } from '@instar/formats'
 import { go, wait } from '@instar/scheduler'
 import { expect, test } from 'vitest'
 import type { RollOutSimulationInit } from '../../src/prediction/planned-peer.js'

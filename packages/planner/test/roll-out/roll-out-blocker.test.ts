@@ -1,4 +1,4 @@
-import { InstarError, instarUpdateDowntimeMsMax } from '@instar/core'
+import { InstarError, instarUpdateDowntimeMsMax } from '@instar/formats'
 import type { NeighbourStatus } from '@instar/node/control'
 import { describe, expect, it } from 'vitest'
 import {

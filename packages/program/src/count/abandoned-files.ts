@@ -6,7 +6,7 @@
 
 import { createHash } from 'node:crypto'
 import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs'
-import { backupPath, isInGap, toOneLine, type DataInventory, type FileFingerprint, type Finding } from '@instar/core'
+import { backupPath, isInGap, toOneLine, type DataInventory, type FileFingerprint, type Finding } from '@instar/formats'
 import { countNonDatabaseFiles } from './database-files.js'
 
 /** The limits that keep the fingerprints cheap. A tiny file, such as a version number, proves neither a copy nor a loss. */

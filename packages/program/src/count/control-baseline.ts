@@ -1,7 +1,7 @@
 // Applies the control of a rehearsal: a run of the old release in place of the new one. Data that the old release loses too, because it
 // expires or does not survive a restart, is no loss of the new release.
 
-import { isInGap, type DataInventory, type TableInventory } from '@instar/core'
+import { isInGap, type DataInventory, type TableInventory } from '@instar/formats'
 
 /**
  * Lowers each count of `before` to the amount that the old release has kept in the control. A loss is then measured against that amount, so

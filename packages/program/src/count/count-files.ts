@@ -10,7 +10,7 @@ import {
   selectTablesToProfile,
   type ColumnInventory,
   type DeclaredRows
-} from '@instar/core'
+} from '@instar/formats'
 import { fingerprintLimits, takeFingerprints } from './abandoned-files.js'
 import type { CounterOutputLine } from './counter-output.js'
 import { classifyDatabaseFolder, countNonDatabaseFiles, isGitRepository, isSqliteFile } from './database-files.js'

@@ -11,7 +11,7 @@ import {
   type DataLoss,
   type InventoryGap,
   type ProgramPlan
-} from '@instar/core'
+} from '@instar/formats'
 import { isInsideFolder, measureFolderBytesWithinBudget } from '@instar/disk'
 import { dataFolderOf } from '@instar/driver/files'
 import { computeRootVolumeName } from '../files/roots.js'

@@ -10,7 +10,7 @@ import {
   type FileFingerprint,
   type InventoryGap,
   type TableInventory
-} from '@instar/core'
+} from '@instar/formats'
 import * as z from 'zod'
 
 const name = z.string().transform(toPrintableName)

@@ -10,7 +10,7 @@ import {
   stripFullStop,
   type DataInventory,
   type DeclaredRows
-} from '@instar/core'
+} from '@instar/formats'
 import { fileHelper } from '@instar/disk'
 import {
   describeProcessExit,

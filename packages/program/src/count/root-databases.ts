@@ -3,7 +3,7 @@
 
 import { createHash } from 'node:crypto'
 import { createReadStream, lstatSync } from 'node:fs'
-import { nameSuggestsTemporaryData } from '@instar/core'
+import { nameSuggestsTemporaryData } from '@instar/formats'
 import { fileHelper } from '@instar/disk'
 import { resolvePathInRoot } from '@instar/sandbox'
 import { listFilesWrittenToRootVolume } from '../files/roots.js'

@@ -17,7 +17,7 @@ import {
   type DeclaredRows,
   type InventoryGap,
   type TableInventory
-} from '@instar/core'
+} from '@instar/formats'
 import { computeDiskReserveBytes, measureFreeDiskBytes } from '@instar/disk'
 import { isServerListening, type RunningCommand, type ServerProcess } from '@instar/sandbox'
 import type { ProgramEnvironment } from '../launch/environment.js'

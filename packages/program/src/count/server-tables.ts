@@ -10,7 +10,7 @@ import {
   type ColumnProfile,
   type DeclaredRows,
   type TableInventory
-} from '@instar/core'
+} from '@instar/formats'
 import { columnKinds, type SqlDialect } from './sql-dialects.js'
 
 /** A table as the catalog of its database describes it. */

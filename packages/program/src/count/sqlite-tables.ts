@@ -13,7 +13,7 @@ import {
   type ColumnProfile,
   type DeclaredRows,
   type TableInventory
-} from '@instar/core'
+} from '@instar/formats'
 import { createTemporaryFolder } from '@instar/disk'
 import { loadFileHeader } from './database-files.js'
 

@@ -10,7 +10,7 @@ import {
   type DatabaseInventory,
   type DataInventory,
   type Finding
-} from '@instar/core'
+} from '@instar/formats'
 import { isInsideFolder } from '@instar/disk'
 import { dataFolderOf } from '@instar/driver/files'
 import type { ProgramJob } from '../launch/environment.js'

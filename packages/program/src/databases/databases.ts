@@ -24,7 +24,7 @@ import {
   stripFullStop,
   toDatabaseBinding,
   type ProgramPlan
-} from '@instar/core'
+} from '@instar/formats'
 import { removeDirectory, replaceFileAtomically, syncPath } from '@instar/disk'
 import { createRedactor, describeProcessExit, type RunningCommand } from '@instar/sandbox'
 import { toStateDatabaseError } from '@instar/simulator-runtime/peer'

@@ -6,7 +6,7 @@
 // restoring are one transaction. pg_restore cannot join a transaction, so it passes its statements to psql.
 
 import { readFile, writeFile } from 'node:fs/promises'
-import { extractErrorLine } from '@instar/core'
+import { extractErrorLine } from '@instar/formats'
 import { symlinkSafeFs } from '@instar/disk'
 import { describeProcessExit, type ProcessExit } from '@instar/sandbox'
 import {

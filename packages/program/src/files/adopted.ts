@@ -4,7 +4,7 @@
 import { createReadStream, existsSync } from 'node:fs'
 import { lstat, mkdir, readdir, readlink, realpath, stat } from 'node:fs/promises'
 import { dirname, isAbsolute, join, relative, resolve } from 'node:path'
-import { InstarError, messageOf, type HostPlan } from '@instar/core'
+import { InstarError, messageOf, type HostPlan } from '@instar/formats'
 import { fileHelper, isInsideFolder, removeDirectory, syncPath } from '@instar/disk'
 import {
   bindDataFolder,

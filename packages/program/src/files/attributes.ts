@@ -5,7 +5,7 @@ import { isUtf8 } from 'node:buffer'
 import { accessSync, constants, lstatSync, type Stats } from 'node:fs'
 import { chmod, lchown, utimes } from 'node:fs/promises'
 import { createRequire } from 'node:module'
-import { errorCodeOf, InstarError, messageOf } from '@instar/core'
+import { errorCodeOf, InstarError, messageOf } from '@instar/formats'
 import type * as Xattr from '@napi-rs/xattr'
 import { symlinkSafeFs } from '@instar/disk'
 

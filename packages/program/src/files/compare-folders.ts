@@ -2,7 +2,7 @@ import { statSync, type PathLike } from 'node:fs'
 import { open, opendir, readlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { useAndClose } from '@instar/core'
+import { useAndClose } from '@instar/formats'
 import { fileHelper, symlinkSafeFs } from '@instar/disk'
 import { latin1PathToBuffer, scanDirectoryOnce, toLatin1Path, type ScannedEntry } from './scan-directory.js'
 

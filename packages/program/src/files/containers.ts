@@ -8,7 +8,7 @@ import {
   listProgramProcesses,
   messageOf,
   type ProgramPlan
-} from '@instar/core'
+} from '@instar/formats'
 import { fileHelper, symlinkSafeFs, translateDiskErrors, type DataPaths } from '@instar/disk'
 import { resolveImageUser } from '@instar/sandbox'
 import pLimit from 'p-limit'

@@ -9,7 +9,7 @@ import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { lstat, readdir } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { errorCodeOf, ignoreMissingFile, InstarError, invariant } from '@instar/core'
+import { errorCodeOf, ignoreMissingFile, InstarError, invariant } from '@instar/formats'
 import {
   fileHelper,
   isInsideFolder,

@@ -5,7 +5,7 @@
 import { existsSync, lstatSync } from 'node:fs'
 import { chmod, lstat, mkdir } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { errorCodeOf, ignoreMissingFile, InstarError, invariant } from '@instar/core'
+import { errorCodeOf, ignoreMissingFile, InstarError, invariant } from '@instar/formats'
 import { symlinkSafeFs } from '@instar/disk'
 import { dataFolderOf, findFolderBinding, findMountPoint, reservedNames, snapshotStoreOf } from '@instar/driver/files'
 

@@ -22,7 +22,7 @@ import {
   listFolderVolumes,
   markVolumesExcludedFromCopies,
   type Program
-} from '@instar/core'
+} from '@instar/formats'
 import { isInsideFolder, scratchSuffix, symlinkSafeFs, type DataPaths } from '@instar/disk'
 import type { ProgramImageFields } from '@instar/driver'
 import {

@@ -4,7 +4,7 @@
 
 import { lstatSync, readdirSync, type Stats } from 'node:fs'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { errorCodeOf } from '@instar/core'
+import { errorCodeOf } from '@instar/formats'
 import { fileHelper, symlinkSafeFs } from '@instar/disk'
 import { dataFolderOf, isServiceEntry } from '@instar/driver/files'
 import { containerIdMax, currentUser, findUidAndGidMaps } from '@instar/sandbox'

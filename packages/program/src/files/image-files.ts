@@ -15,7 +15,7 @@ import {
 } from 'node:fs'
 import { constants, copyFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { imageTreePath, iterateImageEntries, type ImageEntry } from '@instar/core'
+import { imageTreePath, iterateImageEntries, type ImageEntry } from '@instar/formats'
 import { fileHelper, replaceFileAtomically, symlinkSafeFs, syncFolderTree } from '@instar/disk'
 import { listServiceEntries } from '@instar/driver/files'
 import { moveEntriesByRename } from './data-folder.js'

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { listProgramProcesses, type ProgramPlan } from '@instar/core'
+import { listProgramProcesses, type ProgramPlan } from '@instar/formats'
 import { isInsideFolder, type DataPaths } from '@instar/disk'
 import { dataFolderOf } from '@instar/driver/files'
 import type { FolderVolumes } from './folder-volumes.js'

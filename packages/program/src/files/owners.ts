@@ -4,7 +4,7 @@ import { appendFileSync, chmodSync, existsSync, lchownSync, lstatSync, readdirSy
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { errorCodeOf } from '@instar/core'
+import { errorCodeOf } from '@instar/formats'
 import { fileHelper, isInsideFolder, symlinkSafeFs, syncFolderTree, type DataPaths } from '@instar/disk'
 import { dataFolderOf, isFolderUnreadable, reservedNames, snapshotStoreOf } from '@instar/driver/files'
 import { containerIdMax, isSubordinateId, type IdMap } from '@instar/sandbox'

@@ -9,7 +9,7 @@ import { lstatSync, type Stats } from 'node:fs'
 import { readdir, rename } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
-import type { ProcessPlan } from '@instar/core'
+import type { ProcessPlan } from '@instar/formats'
 import { fileHelper, symlinkSafeFs } from '@instar/disk'
 import type { ProcessImageFields, ProgramImageFields } from '@instar/driver'
 

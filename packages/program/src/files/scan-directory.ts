@@ -16,7 +16,7 @@
 
 import { lstatSync, readdirSync, readlinkSync, statSync, type Stats } from 'node:fs'
 import { statfs } from 'node:fs/promises'
-import { errorCodeOf, InstarError } from '@instar/core'
+import { errorCodeOf, InstarError } from '@instar/formats'
 import { symlinkSafeFs } from '@instar/disk'
 import { reservedNames } from '@instar/driver/files'
 import { describeUnrestorableEntry, loadExtendedAttributes } from './attributes.js'

@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs'
 import { mkdir, realpath, rename } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf } from '@instar/formats'
 import { removeDirectory, resolveRealPath, symlinkSafeFs } from '@instar/disk'
 import { type BackedUpFolder, copyStateDatabases } from '@instar/driver'
 import {

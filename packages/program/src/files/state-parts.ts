@@ -7,7 +7,7 @@
 
 import { existsSync, lstatSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { InstarError, maybeParseJson, type HostPlan, type StateMeta } from '@instar/core'
+import { InstarError, maybeParseJson, type HostPlan, type StateMeta } from '@instar/formats'
 import { measureFolderBytesWithinBudget, replaceFileAtomically, symlinkSafeFs } from '@instar/disk'
 import { selectRetainedStateAsRollbackTarget, toStateDatabaseError } from '@instar/simulator-runtime/peer'
 import { findFolderBinding, findMountPoint, snapshotStoreOf } from '@instar/driver/files'

@@ -1,6 +1,6 @@
 import { spawn, spawnSync, type ChildProcess } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import { fileHelper, setFileHelper, type FileHelper } from '@instar/disk'
 import { assertSpawned, prepareUserNamespaceCommandPrefix, systemPath } from '@instar/sandbox'
 import { maskInheritedFileDescriptors } from '@instar/sandbox/confinement'

@@ -1,7 +1,7 @@
 // Remote procedure calls between two processes. Calls go in both directions, because a callback argument runs in the process that passed it.
 
 import { addAbortListener } from 'node:events'
-import { InstarError, messageOf, type ErrorCode } from '@instar/core'
+import { InstarError, messageOf, type ErrorCode } from '@instar/formats'
 
 type Callable = (...args: never[]) => unknown
 

@@ -6,7 +6,7 @@ import {
   toDatabaseBinding,
   type ProcessPlan,
   type ProgramPlan
-} from '@instar/core'
+} from '@instar/formats'
 import type { BoundEndpoint } from '@instar/driver'
 import type { LaunchCommand } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'

@@ -1,7 +1,7 @@
 // A program runs either on the live data or in a rehearsal. The function that creates its environment makes that choice once: either
 // `createLiveEnvironment` here, or the one in rehearsal/rehearsal-environment.ts. All other code only reads the environment's fields.
 
-import type { HostPlan, ProcessPlan, ProgramPlan } from '@instar/core'
+import type { HostPlan, ProcessPlan, ProgramPlan } from '@instar/formats'
 import type { Launcher, OverlayLayers } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { ContainerFileOwnership } from '../files/containers.js'

@@ -6,7 +6,7 @@ import {
   listProcessesInStartOrder,
   listProgramProcesses,
   omitUndefined
-} from '@instar/core'
+} from '@instar/formats'
 import type { ProgramFailureOutput } from '@instar/driver'
 import { dataFolderOf, syncChangedEntries } from '@instar/driver/files'
 import type { ProcessExit, RunningCommand } from '@instar/sandbox'

@@ -8,7 +8,7 @@ import {
   listProgramProcesses,
   listRequiredConfigNames,
   omitUndefined
-} from '@instar/core'
+} from '@instar/formats'
 import { hasPrivateNetwork } from '@instar/driver'
 import { createRedactor, type LaunchCommand, type RunningCommand, type SandboxAccess } from '@instar/sandbox'
 import { buildMemberView } from '../network/member-view.js'

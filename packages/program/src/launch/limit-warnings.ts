@@ -1,4 +1,4 @@
-import { listProgramProcesses, type ProgramPlan } from '@instar/core'
+import { listProgramProcesses, type ProgramPlan } from '@instar/formats'
 import type { Launcher } from '@instar/sandbox'
 
 const limitKinds = [

@@ -17,7 +17,7 @@ import {
   type ProgramEnvFields,
   type ProgramPlan,
   receivesImportedEnvValue
-} from '@instar/core'
+} from '@instar/formats'
 import { isInsideFolder, resolveRealPath } from '@instar/disk'
 import { extractProcessName, listOperatorMounts, type OperatorMount } from '@instar/driver'
 import { listPathAliases, resolvePathInRoot, type Launcher } from '@instar/sandbox'

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
-import { maybeParseJson, type ProcessPlan } from '@instar/core'
+import { maybeParseJson, type ProcessPlan } from '@instar/formats'
 import { symlinkSafeFs } from '@instar/disk'
 import * as z from 'zod'
 import type { ProcessObservation } from '../supervisor/process-specs.js'

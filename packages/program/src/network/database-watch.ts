@@ -2,13 +2,8 @@
 
 import { once } from 'node:events'
 import { connect } from 'node:net'
-import {
-  errorCodeOf,
-  listDatabaseVolumes,
-  toDatabaseBinding,
-  type DatabaseCheckOutcome,
-  type Program
-} from '@instar/core'
+import type { DatabaseCheckOutcome } from '@instar/core'
+import { errorCodeOf, listDatabaseVolumes, toDatabaseBinding, type Program } from '@instar/formats'
 import type { HostAndPort } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'
 

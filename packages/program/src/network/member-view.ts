@@ -1,6 +1,6 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { expandMembersPlaceholders, findMembersPlaceholders, InstarError, type ProgramPlan } from '@instar/core'
+import { expandMembersPlaceholders, findMembersPlaceholders, InstarError, type ProgramPlan } from '@instar/formats'
 import { membersFileName, type ProgramMember } from '@instar/driver'
 
 const sandboxFolder = '/instar/members'

@@ -21,7 +21,7 @@ import {
   InstarError,
   isDirectEndpoint,
   messageOf
-} from '@instar/core'
+} from '@instar/formats'
 import { replaceFileAtomically, translateDiskErrors } from '@instar/disk'
 import {
   type BoundEndpoint,

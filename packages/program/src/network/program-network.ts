@@ -25,7 +25,7 @@ import {
   type ContainerDeclaration,
   type ProcessPlan,
   type ProgramPlan
-} from '@instar/core'
+} from '@instar/formats'
 import { type BoundEndpoint, hasPrivateNetwork } from '@instar/driver'
 import { relayConnections } from '@instar/driver/sockets'
 import type { ForwardedPort, Launcher, OverlayLayers, RunningCommand, SharedNamespaces } from '@instar/sandbox'

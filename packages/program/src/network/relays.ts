@@ -3,7 +3,7 @@
 import { createSocket, type Socket as UdpSocket } from 'node:dgram'
 import { readFileSync } from 'node:fs'
 import { connect, isIP, isIPv6, type Server, type Socket } from 'node:net'
-import { hasContainers, type ProgramPlan } from '@instar/core'
+import { hasContainers, type ProgramPlan } from '@instar/formats'
 import type { BoundEndpoint, HostAndPort, MemberListProvider } from '@instar/driver'
 import { relayConnections } from '@instar/driver/sockets'
 import type { SharedNamespaces } from '@instar/sandbox'

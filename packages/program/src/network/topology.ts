@@ -1,7 +1,7 @@
 // Decides which processes of a program reach each other, at which addresses, and under which names. As under Docker, a container reaches
 // only the containers with which it shares a network. The peer reaches every container.
 
-import { hasContainers, listProgramProcesses, type ProcessPlan, type ProgramPlan } from '@instar/core'
+import { hasContainers, listProgramProcesses, type ProcessPlan, type ProgramPlan } from '@instar/formats'
 import type { BridgeMember } from '@instar/sandbox'
 import { loopback } from './ports.js'
 

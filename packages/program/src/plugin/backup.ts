@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs'
 import { mkdir, rename, symlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
+import type { PeerState } from '@instar/core'
 import {
   classAtVersion,
   describeSnapshotCoverage,
@@ -12,9 +13,8 @@ import {
   listFolderVolumes,
   markVolumesExcludedFromCopies,
   omitUndefined,
-  type PeerState,
   type Program
-} from '@instar/core'
+} from '@instar/formats'
 import { syncPath, type DataPaths } from '@instar/disk'
 import type { BackedUpFiles, BackedUpFolder, DriverContext, FileReplacement, ServiceBackup } from '@instar/driver'
 import { bindingFileOf, findFolderBinding } from '@instar/driver/files'

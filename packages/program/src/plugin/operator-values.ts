@@ -1,13 +1,7 @@
 // Compares the variables and mounts that the operator has set with those that the releases declare.
 
-import {
-  classAtVersion,
-  currentAndPendingUpgrades,
-  InstarError,
-  listProgramProcesses,
-  sourceVersionOf,
-  type PeerState
-} from '@instar/core'
+import { currentAndPendingUpgrades, type PeerState } from '@instar/core'
+import { classAtVersion, InstarError, listProgramProcesses, sourceVersionOf } from '@instar/formats'
 import { listOperatorMounts } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { FolderVolumes } from '../files/folder-volumes.js'

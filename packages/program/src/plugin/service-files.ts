@@ -1,5 +1,5 @@
 import { mkdir } from 'node:fs/promises'
-import { InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf } from '@instar/formats'
 import { resolveRealPath } from '@instar/disk'
 import type { FolderAdoption, PeerPaths, ServiceFiles } from '@instar/driver'
 import { listBoundFolders } from '@instar/driver/files'

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { readyCheckTimeoutMs } from '@instar/core'
+import { readyCheckTimeoutMs } from '@instar/formats'
 import type { ProgramGate } from '@instar/driver'
 import type { ProgramJob } from '../launch/environment.js'
 import type { ProgramProcesses } from './program-processes.js'

@@ -2,7 +2,7 @@
 // not run yet, and the `onUpgrade` command.
 
 import { delimiter, dirname, posix } from 'node:path'
-import { endpointsOf, InstarError, isMigrationStepFileName, type ProgramPlan, type UpgradeStep } from '@instar/core'
+import { endpointsOf, InstarError, isMigrationStepFileName, type ProgramPlan, type UpgradeStep } from '@instar/formats'
 import { describeProcessExit } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'
 import {

@@ -9,7 +9,7 @@ import {
   isComposeProgram,
   omitUndefined,
   seemsToUseNoPort
-} from '@instar/core'
+} from '@instar/formats'
 import { describeProcessExit, type ProcessExit, type RunningCommand } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'
 import { mentionsFullDisk, findProcessLabel } from '../launch/job.js'

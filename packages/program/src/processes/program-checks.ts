@@ -1,12 +1,5 @@
-import {
-  CallError,
-  createFailureReason,
-  messageOf,
-  readyCheckTimeoutMs,
-  type ProbeOutcome,
-  type ProgramCheckOutcome,
-  type Reason
-} from '@instar/core'
+import type { ProbeOutcome, ProgramCheckOutcome } from '@instar/core'
+import { CallError, createFailureReason, messageOf, readyCheckTimeoutMs, type Reason } from '@instar/formats'
 import { type ProbeEffect, toFailedProbeOutcome } from '@instar/driver'
 import type { ProgramRunner } from './program-runner.js'
 import type { ReadinessFailure } from './readiness.js'

@@ -16,7 +16,7 @@ import {
   omitUndefined,
   readyCheckTimeoutMs,
   type ProcessPlan
-} from '@instar/core'
+} from '@instar/formats'
 import type { BoundEndpoint } from '@instar/driver'
 import { describeProcessExit, type ProcessExit, type RunningCommand, type TerminalSize } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'

@@ -12,7 +12,7 @@ import {
   type HostPlan,
   type ObjectPlan,
   type ProgramPlan
-} from '@instar/core'
+} from '@instar/formats'
 import { type BoundEndpoint, ProgramGate, type ServiceExit, usesSecondaryPorts } from '@instar/driver'
 import { toStateDatabaseError } from '@instar/simulator-runtime/peer'
 import { ProgramDatabases } from '../databases/databases.js'

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { computeBackoffMs, formatDuration, formatHintToRaiseTimeout } from '@instar/core'
+import { computeBackoffMs, formatDuration, formatHintToRaiseTimeout } from '@instar/formats'
 import type { ReadinessFailure } from './readiness.js'
 
 /** A running process of a program, as the watchdog sees it. */

@@ -14,7 +14,7 @@ import {
   readyCheckTimeoutMs,
   unlessAborted,
   type ProgramPlan
-} from '@instar/core'
+} from '@instar/formats'
 import type { BoundEndpoint } from '@instar/driver'
 import { describeProcessExit, type RunningCommand } from '@instar/sandbox'
 import { requestGrpcHealth } from '@instar/simulator-runtime/peer'

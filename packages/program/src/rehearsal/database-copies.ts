@@ -16,7 +16,7 @@ import {
   stripFullStop,
   toDatabaseBinding,
   type ProgramPlan
-} from '@instar/core'
+} from '@instar/formats'
 import { computeDiskReserveBytes, measureFreeDiskBytes, symlinkSafeFs } from '@instar/disk'
 import type { RunningCommand, SharedNamespaces } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'

@@ -5,7 +5,7 @@
 import { existsSync, realpathSync } from 'node:fs'
 import { opendir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { messageOf, type ProgramPlan } from '@instar/core'
+import { messageOf, type ProgramPlan } from '@instar/formats'
 import { listOperatorMounts } from '@instar/driver'
 import { extractIsolationFailureMessage, systemPath } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'

@@ -1,6 +1,6 @@
 // Copies a program's data for a rehearsal, and runs programs on that copy.
 
-import { InstarError, listPlanPrograms, rehearsalCommandOf, useAndClose } from '@instar/core'
+import { InstarError, listPlanPrograms, rehearsalCommandOf, useAndClose } from '@instar/formats'
 import { type ScratchFolderManager, symlinkSafeFs } from '@instar/disk'
 import {
   isUpgradeAtFault,

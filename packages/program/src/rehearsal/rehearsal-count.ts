@@ -18,7 +18,7 @@ import {
   type DataCount,
   type DataCountRequest,
   type DataInventory
-} from '@instar/core'
+} from '@instar/formats'
 import { isUpgradeAtFault } from '@instar/driver'
 import { findAbandonedFiles } from '../count/abandoned-files.js'
 import { lowerToControl } from '../count/control-baseline.js'

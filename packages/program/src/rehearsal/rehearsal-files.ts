@@ -4,7 +4,7 @@
 
 import { existsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { listPlanPrograms } from '@instar/core'
+import { listPlanPrograms } from '@instar/formats'
 import { measureFolderBytes, symlinkSafeFs } from '@instar/disk'
 import type { ServedHostPlan, StateRehearsalRequest } from '@instar/driver'
 import { dataFolderOf } from '@instar/driver/files'

@@ -4,6 +4,7 @@
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
+import type { InconclusiveRehearsalKind, ReplayResult, RollbackTestPlans, RollbackTestResult } from '@instar/core'
 import {
   defaultModuleBundleId,
   errorCodeOf,
@@ -15,12 +16,8 @@ import {
   stripFullStop,
   type DataCountRequest,
   type HostPlan,
-  type InconclusiveRehearsalKind,
-  type ReplayResult,
-  type RollbackTestPlans,
-  type RollbackTestResult,
   type StateMeta
-} from '@instar/core'
+} from '@instar/formats'
 import { ScratchFolderManager } from '@instar/disk'
 import {
   defaultReplayTiming,

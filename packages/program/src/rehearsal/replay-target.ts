@@ -2,7 +2,7 @@
 // simulation objects).
 
 import { createConnection } from 'node:net'
-import { InstarError, invariant, messageOf, type HostPlan } from '@instar/core'
+import { InstarError, invariant, messageOf, type HostPlan } from '@instar/formats'
 import type { ReplayTarget, RunWithIsolatedHost, SampledRead } from '@instar/driver'
 import { startCpuMeter, type SharedNamespaces } from '@instar/sandbox'
 import { loopback } from '../network/ports.js'

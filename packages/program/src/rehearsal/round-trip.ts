@@ -7,16 +7,8 @@
 // 4. The old version must return the same results as in step 1.
 
 import { hash } from 'node:crypto'
-import {
-  CallError,
-  type ErrorCode,
-  type Finding,
-  type HostPlan,
-  InstarError,
-  messageOf,
-  type RollbackTestPlans,
-  type RollbackTestResult
-} from '@instar/core'
+import type { RollbackTestPlans, RollbackTestResult } from '@instar/core'
+import { CallError, type ErrorCode, type Finding, type HostPlan, InstarError, messageOf } from '@instar/formats'
 import {
   createReadSender,
   defaultReplayTiming,

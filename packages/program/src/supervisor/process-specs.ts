@@ -15,7 +15,7 @@ import {
   listProgramProcesses,
   type ProcessPlan,
   type ProgramPlan
-} from '@instar/core'
+} from '@instar/formats'
 
 /** What the peer observed of a process in an earlier run, such as which ports it opened. */
 export interface ProcessObservation {

@@ -1,4 +1,4 @@
-import type { ErrorCode, InstarError } from '@instar/core'
+import type { ErrorCode, InstarError } from '@instar/formats'
 
 /** The code and the message of the error with which a switch has failed. */
 export type ProgramSwitchFailure = Pick<InstarError, 'code' | 'message'>

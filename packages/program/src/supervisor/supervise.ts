@@ -5,7 +5,7 @@
 // `start` event restarts only that process. A process that fails to start does not interrupt the other starts, because a database may be
 // creating its files.
 
-import { invariant } from '@instar/core'
+import { invariant } from '@instar/formats'
 import type { ProcessSpec } from './process-specs.js'
 import { findFailedProcess, hasFailedDuringStartupMigration, isInFirstStart, isStartingOrStopping } from './queries.js'
 import {

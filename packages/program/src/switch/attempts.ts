@@ -17,7 +17,7 @@ import {
   toDatabaseBinding,
   type HostPlan,
   type StateMeta
-} from '@instar/core'
+} from '@instar/formats'
 import { computeDiskReserveBytes, measureFreeDiskBytes } from '@instar/disk'
 import { listOperatorMounts } from '@instar/driver'
 import { snapshotStoreOf } from '@instar/driver/files'

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import type { StateMeta } from '@instar/core'
+import type { StateMeta } from '@instar/formats'
 import type { ProgramGate } from '@instar/driver'
 import type { Logger } from 'pino'
 import { listFileOwnershipWarnings } from '../files/foreign-owners.js'

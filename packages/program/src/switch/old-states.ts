@@ -2,7 +2,7 @@
 // state as unique if that state holds writes that no other state has. The files of unique states are set aside (moved to a separate
 // folder). The files of states that the record does not list are deleted.
 
-import type { OldStateBackup, StateMeta } from '@instar/core'
+import type { OldStateBackup, StateMeta } from '@instar/formats'
 import { snapshotStoreOf } from '@instar/driver/files'
 import {
   clearUniqueWritesMark,

@@ -2,14 +2,8 @@
 // releases must declare `overlap`, even if the switch is a rollback. In addition, the two releases must not share anything that the peer
 // copies or restores, or that only one of them can use at a time.
 
-import {
-  endpointsOf,
-  findOverlapBlocker,
-  listDatabaseVolumes,
-  toDatabaseBinding,
-  type HostPlan,
-  type StateRehearsalSummary
-} from '@instar/core'
+import type { StateRehearsalSummary } from '@instar/core'
+import { endpointsOf, findOverlapBlocker, listDatabaseVolumes, toDatabaseBinding, type HostPlan } from '@instar/formats'
 import { resolveEndpointSettings } from '@instar/driver'
 import { isDataFolderUnused } from '../files/directories.js'
 import { listRootVolumeNames } from '../files/roots.js'

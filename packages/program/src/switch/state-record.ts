@@ -1,4 +1,4 @@
-import { type HostPlan, omitUndefined, type StateMeta } from '@instar/core'
+import { type HostPlan, omitUndefined, type StateMeta } from '@instar/formats'
 import type { BinaryLevelDatabase, TableVerifier } from '@instar/disk/level'
 import {
   createInitialMetaRecord,

@@ -5,7 +5,7 @@
 // or a kill at any point, the next switch moves the recorded files back into the data folder, and continues from there (R13).
 
 import { randomBytes } from 'node:crypto'
-import { invariant, type StateMeta } from '@instar/core'
+import { invariant, type StateMeta } from '@instar/formats'
 import {
   addFailedVersionToError,
   selectRetainedStateAsRollbackTarget,

@@ -11,7 +11,7 @@ import {
   type HostPlan,
   type ProgramPlan,
   type StateMeta
-} from '@instar/core'
+} from '@instar/formats'
 import type { GateRequestScope, SwitchStageTimer } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import {

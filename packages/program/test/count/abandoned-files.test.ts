@@ -1,6 +1,6 @@
 import { mkdirSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { describeFinding } from '@instar/core'
+import { describeFinding } from '@instar/formats'
 import { expect, it } from 'vitest'
 import { findAbandonedFiles } from '../../src/count/abandoned-files.js'
 import { countFilesAndRows } from '../../src/count/count-files.js'

@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { listDeclaredRows, type DataInventory } from '@instar/core'
+import { listDeclaredRows, type DataInventory } from '@instar/formats'
 import { countDatabase } from '../../src/count/server-inventory.js'
 import type { SqlDialect } from '../../src/count/sql-dialects.js'
 

@@ -1,4 +1,4 @@
-import { compareInventories, type DataInventory } from '@instar/core'
+import { compareInventories, type DataInventory } from '@instar/formats'
 import { expect, it } from 'vitest'
 import { lowerToControl } from '../../src/count/control-baseline.js'
 

@@ -1,7 +1,7 @@
 import { cpSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
-import { compareInventories, listDeclaredRows } from '@instar/core'
+import { compareInventories, listDeclaredRows } from '@instar/formats'
 import { expect, it, onTestFinished } from 'vitest'
 import { countFilesAndRows } from '../../src/count/count-files.js'
 import { parseCounterOutputLine, toDataInventory, type CounterOutputLine } from '../../src/count/counter-output.js'

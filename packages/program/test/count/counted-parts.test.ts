@@ -1,6 +1,6 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import type { ProgramPlan } from '@instar/core'
+import type { ProgramPlan } from '@instar/formats'
 import { dataPaths } from '@instar/disk'
 import { expect, it } from 'vitest'
 import { findAbandonedDatabases, isLargeEnoughToDetectLoss, listFoldersToCount } from '../../src/count/counted-parts.js'

@@ -7,7 +7,7 @@ import {
   isDeclaredLoss,
   type DataInventory,
   type Finding
-} from '@instar/core'
+} from '@instar/formats'
 import { expect } from 'vitest'
 
 const values = (length: number, toRow: (i: number) => string): string =>

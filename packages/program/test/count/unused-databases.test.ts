@@ -1,4 +1,4 @@
-import { describeFinding, type DataInventory } from '@instar/core'
+import { describeFinding, type DataInventory } from '@instar/formats'
 import { expect, it } from 'vitest'
 import { describeUnusedDatabases, findUnusedDatabases } from '../../src/count/unused-databases.js'
 

@@ -1,7 +1,7 @@
 import { mkdir, mkdtemp, open as openFile, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { HostPlan } from '@instar/core'
+import type { HostPlan } from '@instar/formats'
 import { dataFolderOf } from '@instar/driver/files'
 import { beforeEach, describe, expect, it } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'

@@ -1,7 +1,7 @@
 import fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { describeSnapshotCoverage } from '@instar/core'
+import { describeSnapshotCoverage } from '@instar/formats'
 import { dataPaths, removeDirectory } from '@instar/disk'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'

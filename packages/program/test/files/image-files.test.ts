@@ -1,6 +1,6 @@
 import { readdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { imageTreePath } from '@instar/core'
+import { imageTreePath } from '@instar/formats'
 import { describe, expect, it } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { populateVolumeFromImage } from '../../src/files/image-files.js'

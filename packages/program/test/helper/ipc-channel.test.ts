@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import { expect, it } from 'vitest'
 import { IpcChannel } from '../../src/helper/ipc-channel.js'
 

@@ -1,4 +1,4 @@
-import { mainProcessOf, type ProgramPlan } from '@instar/core'
+import { mainProcessOf, type ProgramPlan } from '@instar/formats'
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import {
   buildCommandLine,

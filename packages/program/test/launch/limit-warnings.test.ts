@@ -1,4 +1,4 @@
-import type { ContainerDeclaration } from '@instar/core'
+import type { ContainerDeclaration } from '@instar/formats'
 import { expect, it } from 'vitest'
 import { describeUnenforcedLimits } from '../../src/launch/limit-warnings.js'
 import { minimalImage, minimalProgram } from '../jobs.js'

@@ -1,5 +1,5 @@
 import { symlinkSync, writeFileSync } from 'node:fs'
-import type { ProgramPlan } from '@instar/core'
+import type { ProgramPlan } from '@instar/formats'
 import { listOperatorMounts } from '@instar/driver'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import {

@@ -1,5 +1,5 @@
 import { existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
-import type { ProgramPlan } from '@instar/core'
+import type { ProgramPlan } from '@instar/formats'
 import { writeFolderBinding } from '@instar/driver/files'
 import type { SandboxAccess } from '@instar/sandbox'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'

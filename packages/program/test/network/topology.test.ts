@@ -1,4 +1,4 @@
-import type { ContainerDeclaration, ProgramPlan } from '@instar/core'
+import type { ContainerDeclaration, ProgramPlan } from '@instar/formats'
 import { expect, it } from 'vitest'
 import { isInternalContainer, listHostNames, planBridges, resolveProcessAddress } from '../../src/network/topology.js'
 import { minimalImage, minimalProgram } from '../jobs.js'

@@ -1,7 +1,7 @@
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { HostPlan, ProgramPlan } from '@instar/core'
+import type { HostPlan, ProgramPlan } from '@instar/formats'
 import type { ProgramFailureOutput } from '@instar/driver'
 import { Launcher } from '@instar/sandbox'
 import { pino } from 'pino'

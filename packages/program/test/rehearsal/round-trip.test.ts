@@ -1,4 +1,4 @@
-import { describeFinding } from '@instar/core'
+import { describeFinding } from '@instar/formats'
 import type { RollbackTestPlans } from '@instar/core'
 import type { IsolatedHost, SampledRead } from '@instar/driver'
 import { encodeValue } from '@instar/simulator-runtime/codec'

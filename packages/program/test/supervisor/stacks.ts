@@ -1,4 +1,4 @@
-import type { ProgramPlan } from '@instar/core'
+import type { ProgramPlan } from '@instar/formats'
 import {
   buildProcessSpecs,
   type ProcessObservation,

@@ -1,4 +1,4 @@
-import type { ProgramPlan, StateMeta } from '@instar/core'
+import type { ProgramPlan, StateMeta } from '@instar/formats'
 import type { SandboxConfig } from '@instar/sandbox'
 import { listStatesToSetAside } from '@instar/simulator-runtime/peer'
 import { describe, expect, it } from 'vitest'

@@ -1,7 +1,7 @@
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { mainProcessOf, type HostPlan, type ProgramPlan } from '@instar/core'
+import { mainProcessOf, type HostPlan, type ProgramPlan } from '@instar/formats'
 import { writeFolderBinding } from '@instar/driver/files'
 import type { SandboxConfig } from '@instar/sandbox'
 import { afterEach, beforeEach, expect, it } from 'vitest'

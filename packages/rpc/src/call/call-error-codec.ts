@@ -1,4 +1,4 @@
-import { CallError, isCallErrorCode, isHttpErrorResponse, omitUndefined, parseBoundedJson } from '@instar/core'
+import { CallError, isCallErrorCode, isHttpErrorResponse, omitUndefined, parseBoundedJson } from '@instar/formats'
 
 /** The largest error is a redirect, which carries all response headers of a class. */
 const failureBounds = { bytesMax: 64 * 1024, depthMax: 3, itemsMax: 8192 }

@@ -1,4 +1,4 @@
-import { accept, parseTraceparent, reject, type Verdict } from '@instar/core'
+import { accept, parseTraceparent, reject, type Verdict } from '@instar/formats'
 import { readUint32, writeUint32 } from '../frame/frame.js'
 import { isUtf8 } from 'node:buffer'
 

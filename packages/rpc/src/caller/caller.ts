@@ -1,3 +1,11 @@
+import {
+  CallError,
+  computeBackoffMs,
+  isRetryable,
+  satisfiesInstarRequirement,
+  toCallError,
+  type CallErrorCode
+} from '@instar/formats'
 import { signalWithTimeout } from '../channel/with-timeout.js'
 import type { CallHeader, CallKind } from '../call/call-header.js'
 import type { Channel } from '../channel/channel.js'
@@ -9,14 +17,6 @@ import {
   type ReservedSequenceNumber,
   type SessionOpener
 } from './session.js'
-import {
-  CallError,
-  computeBackoffMs,
-  isRetryable,
-  satisfiesInstarRequirement,
-  toCallError,
-  type CallErrorCode
-} from '@instar/core'
 
 /** A call to an object. The target peer is not part of the call, because a retry may go to a different peer. */
 export interface RpcCall extends Pick<

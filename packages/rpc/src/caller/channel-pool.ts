@@ -1,4 +1,4 @@
-import { CallError, messageOf, shortenPeerId, unlessAborted } from '@instar/core'
+import { CallError, messageOf, shortenPeerId, unlessAborted } from '@instar/formats'
 import { signalWithTimeout } from '../channel/with-timeout.js'
 import type { HelloExchangeResult } from '../hello/hello.js'
 

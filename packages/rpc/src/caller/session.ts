@@ -1,4 +1,4 @@
-import { CallError, messageOf, setAndEvictOldest } from '@instar/core'
+import { CallError, messageOf, setAndEvictOldest } from '@instar/formats'
 import type { CallKind } from '../call/call-header.js'
 
 /** Identifies one request. All attempts of the request have the same session and number (§12). */

@@ -1,5 +1,5 @@
+import { CallError, InFlightMap, messageOf, toCallError } from '@instar/formats'
 import { type CallHeader, callHeaderBytesMax, writeCallHeader, decodeCallHeader } from '../call/call-header.js'
-import { CallError, InFlightMap, messageOf, toCallError } from '@instar/core'
 import { decodeCallError, encodeCallError } from '../call/call-error-codec.js'
 import { frameHeadBytes, frameKind, writeFrameHead, type ProtocolFault, type RpcFrame } from '../frame/frame.js'
 import type { ChannelLimits } from './limits.js'

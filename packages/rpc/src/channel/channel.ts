@@ -1,4 +1,4 @@
-import { CallError, InstarError, messageOf, TokenBucket, parseBoundedJson } from '@instar/core'
+import { CallError, InstarError, messageOf, TokenBucket, parseBoundedJson } from '@instar/formats'
 import type { CallHeader } from '../call/call-header.js'
 import {
   FrameDecoder,

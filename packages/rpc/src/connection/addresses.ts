@@ -1,5 +1,5 @@
 import { BlockList, isIP } from 'node:net'
-import { setAndEvictOldest } from '@instar/core'
+import { setAndEvictOldest } from '@instar/formats'
 
 const scopes = ['public', 'relayed', 'local', 'loopback'] as const
 

@@ -3,7 +3,7 @@
 // as the previous one has failed, or has had no response for a moment. Direct addresses are dialled before relayed ones.
 
 import { setTimeout as wait } from 'node:timers/promises'
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import type { Connection, Libp2p } from '@libp2p/interface'
 import { peerIdFromString } from '@libp2p/peer-id'
 import { multiaddr } from '@multiformats/multiaddr'

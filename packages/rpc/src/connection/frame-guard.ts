@@ -1,4 +1,4 @@
-import { TokenBucket } from '@instar/core'
+import { TokenBucket } from '@instar/formats'
 import type { MessageStream, Stream, StreamMessageEvent, StreamMuxer } from '@libp2p/interface'
 import { readUint32 } from '../frame/frame.js'
 import { offerBufferOwnership } from '../frame/free-buffers.js'

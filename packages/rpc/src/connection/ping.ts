@@ -1,5 +1,5 @@
 import { setImmediate } from 'node:timers/promises'
-import { unlessAborted } from '@instar/core'
+import { unlessAborted } from '@instar/formats'
 import type { Connection } from '@libp2p/interface'
 import { maybeSendYamuxPing, onReceivedBytes } from './private-fields.js'
 

@@ -3,7 +3,7 @@
 // fails in that case.
 
 import { Socket } from 'node:net'
-import { invariant } from '@instar/core'
+import { invariant } from '@instar/formats'
 import { circuitRelayTransport, type CircuitRelayTransportComponents } from '@libp2p/circuit-relay-v2'
 import {
   serviceDependencies,

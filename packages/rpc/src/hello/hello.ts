@@ -8,7 +8,7 @@ import {
   reject,
   unlessAborted,
   type Verdict
-} from '@instar/core'
+} from '@instar/formats'
 import * as z from 'zod'
 import type { CallHandler } from '../channel/calls.js'
 import { Channel, type ChannelCloseReason, type ChannelInit } from '../channel/channel.js'

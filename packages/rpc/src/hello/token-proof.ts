@@ -1,5 +1,5 @@
 import { createPrivateKey, createPublicKey, randomBytes, sign, verify, type KeyObject } from 'node:crypto'
-import { InstarError, tokenPrefix, tokenSecretPattern } from '@instar/core'
+import { InstarError, tokenPrefix, tokenSecretPattern } from '@instar/formats'
 
 // A token's secret is the seed of an Ed25519 key. A libp2p client never sends the secret: it uses the key to sign its own peer id. The
 // Noise handshake has authenticated that id, so a peer that sees the proof cannot replay the proof to call other peers.

@@ -1,5 +1,5 @@
 import type { Stream } from '@libp2p/interface'
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import { Uint8ArrayList } from 'uint8arraylist'
 import { yamuxLimits } from '../connection/limits.js'
 import { maybeRunBufferGc, type TransportPriority } from './buffer-gc.js'

@@ -1,5 +1,5 @@
 import { Duplex } from 'node:stream'
-import type { CallErrorCode } from '@instar/core'
+import type { CallErrorCode } from '@instar/formats'
 
 /** The kinds of frame in a tunnel. A frame's `id` identifies the tunnelled connection. */
 export const tunnelFrameKind = {

@@ -5,7 +5,7 @@
 // Only the peer that has opened the tunnel opens connections in it. That peer sends no data before the other end has accepted the
 // connection. So a caller whose connection is refused knows that its request has not run.
 
-import { CallError, isCallErrorCode, messageOf } from '@instar/core'
+import { CallError, isCallErrorCode, messageOf } from '@instar/formats'
 import { decodeCallError, encodeCallError } from '../call/call-error-codec.js'
 import { SendQueue } from '../channel/send-queue.js'
 import { FrameDecoder, type RpcFrame } from '../frame/frame.js'

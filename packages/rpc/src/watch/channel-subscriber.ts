@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { CallError, toCallError } from '@instar/core'
+import { CallError, toCallError } from '@instar/formats'
 import pLimit from 'p-limit'
 import type { CallHeader } from '../call/call-header.js'
 import type { Channel, RequestOptions } from '../channel/channel.js'

@@ -1,7 +1,7 @@
 // Subscriptions travel as ordinary calls of three built-in methods. The subscriber gives each subscription of a channel a number.
 
 import { isUtf8 } from 'node:buffer'
-import { accept, CallError, reject, type Verdict } from '@instar/core'
+import { accept, CallError, reject, type Verdict } from '@instar/formats'
 import { decodeCallError, encodeCallError } from '../call/call-error-codec.js'
 
 /** Opens a subscription. The body is a {@link SubscribeBody}, and the reply contains the first update. */

@@ -5,7 +5,7 @@ import {
   isLaterRelease,
   shortenPeerId,
   toCallError
-} from '@instar/core'
+} from '@instar/formats'
 import type { CallHeader } from '../call/call-header.js'
 import { callWithRetry, failoverErrorCodes, sleep, type RpcCallerInit } from '../caller/caller.js'
 import type { RpcHello } from '../hello/hello.js'

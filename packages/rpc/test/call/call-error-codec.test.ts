@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { decodeCallError, encodeCallError } from '../../src/call/call-error-codec.js'

@@ -1,4 +1,4 @@
-import { CallError, type CallErrorCode, omitUndefined } from '@instar/core'
+import { CallError, type CallErrorCode, omitUndefined } from '@instar/formats'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import {
   callWithRetry,

@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { describe, expect, it } from 'vitest'
 import {
   CallerSession,

@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import { createMemoryTransportPair, type MemoryTransport } from '../memory-transport.js'
 import type { CallHeader } from '../../src/call/call-header.js'

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { buffer, text } from 'node:stream/consumers'
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { expect, onTestFinished, test } from 'vitest'
 import { encodeFrame } from '../frame/encode-frame.js'
 import { createTransportPair } from '../../src/transport/in-memory.js'

@@ -1,4 +1,4 @@
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 
 /** A missing permission, in the form in which Node reports it in errors and on its diagnostics channels. */
 export interface MissingPermission {

@@ -3,7 +3,7 @@ import dns, { Resolver } from 'node:dns'
 import { syncBuiltinESMExports } from 'node:module'
 import { Socket, type SocketConnectOpts } from 'node:net'
 import { constants } from 'node:os'
-import { invariant } from '@instar/core'
+import { invariant } from '@instar/formats'
 
 /** Receives each forbidden action, as a phrase that completes the sentence "it tried to …". */
 export type ForbiddenActionListener = (attempt: string) => void

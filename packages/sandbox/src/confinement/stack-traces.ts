@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { SourceMap, type SourceMapping, type SourceMapPayload } from 'node:module'
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 
 /** The source location in an author's code at which an error was created. */
 export interface SourceMappedStackTrace {

@@ -2,7 +2,7 @@
 // the right user namespace and network namespace.
 
 import { hostname as machineName } from 'node:os'
-import { defaultLinuxCapabilities, type ContainerDeclaration } from '@instar/core'
+import { defaultLinuxCapabilities, type ContainerDeclaration } from '@instar/formats'
 import { imageRootMountPoint, type ImageRoot } from './image-root.js'
 
 /** The settings with which this peer runs a container. The operator has granted the listed capabilities and devices. */

@@ -4,7 +4,7 @@
 
 import { readFileSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
-import type { ProcessPlan } from '@instar/core'
+import type { ProcessPlan } from '@instar/formats'
 import { symlinkSafeFs } from '@instar/disk'
 import { resolvePathInRoot } from '../images/image-root.js'
 

@@ -1,5 +1,5 @@
 import { hostname } from 'node:os'
-import { defaultLinuxCapabilities } from '@instar/core'
+import { defaultLinuxCapabilities } from '@instar/formats'
 import { describe, expect, it } from 'vitest'
 import { buildOciRuntimeFiles, toOciProcess, type ContainerSettings } from '../../src/images/container-spec.js'
 import type { ImageRoot } from '../../src/images/image-root.js'

@@ -1,5 +1,5 @@
-import type { RollOutStage, ScheduleDecision } from '@instar/core'
-import { isInStage, omitUndefined } from '@instar/core/for-schedules'
+import type { RollOutStage, ScheduleDecision } from '@instar/formats'
+import { isInStage, omitUndefined } from '@instar/formats/for-schedules'
 import { go, wait } from '../decision.js'
 import type { ScheduleFunction } from '../facts.js'
 import { canary } from './waves.js'

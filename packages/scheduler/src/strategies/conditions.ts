@@ -1,7 +1,7 @@
+import type { MaintenanceWindow } from '@instar/formats'
 import { go, wait, waitForPeers } from '../decision.js'
 import type { ScheduleFunction } from '../facts.js'
-import type { MaintenanceWindow } from '@instar/core'
-import { formatCount, formatNextWindowOpening, formatShortPeerIds, isWindowOpenAt } from '@instar/core/for-schedules'
+import { formatCount, formatNextWindowOpening, formatShortPeerIds, isWindowOpenAt } from '@instar/formats/for-schedules'
 
 /** Adds no condition of its own. The peer upgrades as soon as its other checks, such as trust and health, allow it. */
 export function eager(): ScheduleFunction {

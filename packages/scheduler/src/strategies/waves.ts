@@ -1,5 +1,5 @@
-import type { RemotePeerAttributes, RollOutStage, WaveOrder, WavePeer, WaveStatus } from '@instar/core'
-import { findReasonToWaitForWave, toWavePeer, unreadyPeerGraceMs } from '@instar/core/for-schedules'
+import type { RemotePeerAttributes, RollOutStage, WaveOrder, WavePeer, WaveStatus } from '@instar/formats'
+import { findReasonToWaitForWave, toWavePeer, unreadyPeerGraceMs } from '@instar/formats/for-schedules'
 import { go } from '../decision.js'
 import type { ScheduleFacts, ScheduleFunction } from '../facts.js'
 import { standingOf } from '../upgrade-status.js'

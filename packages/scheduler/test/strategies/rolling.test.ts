@@ -1,4 +1,4 @@
-import type { Phase, RemotePeerAttributes } from '@instar/core'
+import type { Phase, RemotePeerAttributes } from '@instar/formats'
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { rolling } from '../../src/index.js'

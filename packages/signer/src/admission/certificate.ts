@@ -1,4 +1,4 @@
-import { accept, ignore, peerIdSchema, reject, toIsoTime, type Verdict } from '@instar/core'
+import { accept, ignore, peerIdSchema, reject, toIsoTime, type Verdict } from '@instar/formats'
 import * as z from 'zod'
 import { isValidSignature } from '../metadata/public-key.js'
 import { jsonField, type JsonObject } from '../metadata/canonical-json.js'

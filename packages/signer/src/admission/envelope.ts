@@ -7,7 +7,7 @@ import {
   reject,
   type Json,
   type Verdict
-} from '@instar/core'
+} from '@instar/formats'
 import { sortSignatures } from '../authoring/document-bodies.js'
 import {
   encodeCanonicalJson,

@@ -2,7 +2,7 @@
 // those parts. Each cache key covers all inputs of its result, so a cache hit never changes a verdict. A flood of different invitations can
 // only cause cache misses.
 
-import { setAndEvictOldest, type Json, type Verdict } from '@instar/core'
+import { setAndEvictOldest, type Json, type Verdict } from '@instar/formats'
 import { validateJsonValues } from '../metadata/canonical-json.js'
 import { createPublicKeyFromText, type PublicKey } from '../metadata/public-key.js'
 import type { TrustState } from '../trust/state.js'

@@ -1,4 +1,4 @@
-import { accept, InstarError, peerIdSchema, reject, type Verdict } from '@instar/core'
+import { accept, InstarError, peerIdSchema, reject, type Verdict } from '@instar/formats'
 import * as z from 'zod'
 import { signBody } from '../authoring/document-bodies.js'
 import { createPublicKeyFromText, type PublicKey } from '../metadata/public-key.js'

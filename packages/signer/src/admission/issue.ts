@@ -1,4 +1,4 @@
-import { InstarError, messageOf, peerIdSchema } from '@instar/core'
+import { InstarError, messageOf, peerIdSchema } from '@instar/formats'
 import { formatTufTime, signBody } from '../authoring/document-bodies.js'
 import type { Signer } from '../keys/signer.js'
 import { encodeCanonicalJson } from '../metadata/canonical-json.js'

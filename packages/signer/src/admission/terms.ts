@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { accept, InstarError, reject, type Verdict } from '@instar/core'
+import { accept, InstarError, reject, type Verdict } from '@instar/formats'
 import * as z from 'zod'
 import { formatTufTime } from '../authoring/document-bodies.js'
 import type { JsonObject } from '../metadata/canonical-json.js'

@@ -1,4 +1,4 @@
-import { formatCount, InstarError, type Json, messageOf, toOneLine } from '@instar/core'
+import { formatCount, InstarError, type Json, messageOf, toOneLine } from '@instar/formats'
 import { jsonField } from '../metadata/canonical-json.js'
 import type { TrustState } from '../trust/state.js'
 import {

@@ -1,4 +1,4 @@
-import { buildUpgradeWaveOrder, formatDuration, type RollOutStage, type Strategy } from '@instar/core'
+import { buildUpgradeWaveOrder, formatDuration, type RollOutStage, type Strategy } from '@instar/formats'
 
 /** Returns a phrase that describes when peers upgrade under this strategy. */
 export function describeStrategy(strategy: Strategy): string {

@@ -1,4 +1,4 @@
-import type { Json } from '@instar/core'
+import type { Json } from '@instar/formats'
 import { toKeyJson, type PublicKey } from '../metadata/public-key.js'
 import type { Signer } from '../keys/signer.js'
 import { encodeCanonicalJson, type JsonObject, nativeSha256Hex } from '../metadata/canonical-json.js'

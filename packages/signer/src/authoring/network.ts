@@ -1,4 +1,4 @@
-import { encodeDescriptor, InstarError, parseDescriptor, sha256Hex, type Descriptor, type Token } from '@instar/core'
+import { encodeDescriptor, InstarError, parseDescriptor, sha256Hex, type Descriptor, type Token } from '@instar/formats'
 import type { Keystore } from '../keys/keystore.js'
 import { hashCanonicalJson, type JsonObject } from '../metadata/canonical-json.js'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'

@@ -1,4 +1,4 @@
-import { InstarError, invariant } from '@instar/core'
+import { InstarError, invariant } from '@instar/formats'
 import type { Signer } from '../keys/signer.js'
 import type { VerifiedDocument } from '../metadata/document.js'
 import { defaultDocumentLifetimes, exceedsMaxLifetime, type DocumentLifetimes } from '../metadata/expiry.js'

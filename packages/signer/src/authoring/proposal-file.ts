@@ -1,4 +1,4 @@
-import { InstarError, messageOf, omitUndefined, parseBoundedJson, type Json, type Verdict } from '@instar/core'
+import { InstarError, messageOf, omitUndefined, parseBoundedJson, type Json, type Verdict } from '@instar/formats'
 import * as z from 'zod'
 import {
   asSha256Hex,

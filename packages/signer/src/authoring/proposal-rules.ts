@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import type { JsonObject } from '../metadata/canonical-json.js'
 import type { DelegatedRole, VerifiedDocument } from '../metadata/document.js'
 import { documentNumberLimit } from '../metadata/document-numbers.js'

@@ -1,4 +1,4 @@
-import { descriptorHash, encodeDescriptor, InstarError } from '@instar/core'
+import { descriptorHash, encodeDescriptor, InstarError } from '@instar/formats'
 import type { LedgerEntry, SigningLedger } from '../keys/ledger.js'
 import type { Signer } from '../keys/signer.js'
 import { hashCanonicalJson } from '../metadata/canonical-json.js'

@@ -1,5 +1,5 @@
 import { spawn, type ChildProcess } from 'node:child_process'
-import { InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf } from '@instar/formats'
 import { isValidSignature, type PublicKey } from '../metadata/public-key.js'
 import type { Signer } from './signer.js'
 

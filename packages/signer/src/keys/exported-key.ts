@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import * as z from 'zod'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
 import { readKeyJson, toKeyJson, type PublicKey } from '../metadata/public-key.js'

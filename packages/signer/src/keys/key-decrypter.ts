@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import pLimit from 'p-limit'
 import { decryptPrivateKey, deriveEncryptionKey, type EncryptedPrivateKey, type KdfParameters } from './sealed-key.js'
 

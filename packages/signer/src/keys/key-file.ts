@@ -1,6 +1,6 @@
 import { readFile, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import * as z from 'zod'
 import { encodeCanonicalJson } from '../metadata/canonical-json.js'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'

@@ -1,7 +1,7 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createPrivateKey } from 'node:crypto'
-import { errorCodeOf, InstarError, messageOf } from '@instar/core'
+import { errorCodeOf, InstarError, messageOf } from '@instar/formats'
 import { writeFileSynced } from '@instar/disk'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
 import { signingCommandTimeoutMs } from './command-signer.js'

@@ -1,4 +1,4 @@
-import { InstarError, omitUndefined } from '@instar/core'
+import { InstarError, omitUndefined } from '@instar/formats'
 import * as z from 'zod'
 import { appendLedgerLines, parseLedgerLines, readLedgerFile } from './private-file.js'
 

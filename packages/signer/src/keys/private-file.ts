@@ -1,7 +1,7 @@
 import { createReadStream } from 'node:fs'
 import { chmod, mkdir, readFile, stat, type FileHandle } from 'node:fs/promises'
 import { buffer } from 'node:stream/consumers'
-import { errorCodeOf, InstarError, maybeParseJson, messageOf } from '@instar/core'
+import { errorCodeOf, InstarError, maybeParseJson, messageOf } from '@instar/formats'
 import { writeFileSynced } from '@instar/disk'
 import type * as z from 'zod'
 

@@ -1,4 +1,4 @@
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import { createPrivateKey, createPublicKey, generateKeyPairSync, sign, type KeyObject } from 'node:crypto'
 import { hashAlgorithmOf, toCanonicalPublicKey, type PublicKey, type SignatureScheme } from '../metadata/public-key.js'
 

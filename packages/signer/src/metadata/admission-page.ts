@@ -2,7 +2,7 @@
 // documents, called pages (§5). The admission document contains the hash of the first page, and the first page lists the hashes of the
 // others. So the admission document's signatures and number also cover all pages.
 
-import { accept, omitUndefined, reject, type Verdict } from '@instar/core'
+import { accept, omitUndefined, reject, type Verdict } from '@instar/formats'
 import * as z from 'zod'
 import { exclusionSchema, serialNumberSchema, type PeerExclusion } from './admission.js'
 import { encodeCanonicalJson, jsonField, type JsonObject, nativeSha256Hex } from './canonical-json.js'

@@ -1,4 +1,4 @@
-import { epochMax, peerIdSchema, tokenSchema, type Token } from '@instar/core'
+import { epochMax, peerIdSchema, tokenSchema, type Token } from '@instar/formats'
 import * as z from 'zod'
 import { jsonField, type JsonObject } from './canonical-json.js'
 import { parseTargetValue, readEmbeddedTargetValues, sha256HexSchema } from './target-entry.js'

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto'
 import { canonicalize } from '@tufjs/canonical-json'
-import type { Json } from '@instar/core'
+import type { Json } from '@instar/formats'
 
 export type JsonObject = { readonly [key: string]: Json }
 

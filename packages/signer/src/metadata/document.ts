@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { accept, messageOf, parseBoundedJson, reject, type Json, type Verdict } from '@instar/core'
+import { accept, messageOf, parseBoundedJson, reject, type Json, type Verdict } from '@instar/formats'
 import {
   asPositiveInteger,
   encodeCanonicalJson,

@@ -1,5 +1,5 @@
 import { createPublicKey, verify, type KeyObject } from 'node:crypto'
-import type { Json } from '@instar/core'
+import type { Json } from '@instar/formats'
 import { hashCanonicalJson, isJsonObject, jsonField, type JsonObject } from './canonical-json.js'
 import { isSafeEd25519Key } from './ed25519-point.js'
 import { verifyEd25519 } from './ed25519.js'

@@ -1,4 +1,4 @@
-import { accept, ignore, reject, type Json, type Verdict } from '@instar/core'
+import { accept, ignore, reject, type Json, type Verdict } from '@instar/formats'
 import { isValidSignature, readKeyJson, type PublicKey } from './public-key.js'
 import { asPositiveInteger, isJsonArray, isJsonObject, jsonField, type JsonObject } from './canonical-json.js'
 import { signaturesMax, type MetadataRole, type Signature, type TufDocument, type TufEnvelope } from './document.js'

@@ -1,5 +1,5 @@
 import { Root } from '@tufjs/models'
-import type { Json } from '@instar/core'
+import type { Json } from '@instar/formats'
 import {
   asPositiveInteger,
   asSha256Hex,

@@ -1,4 +1,4 @@
-import type { Json } from '@instar/core'
+import type { Json } from '@instar/formats'
 import { Snapshot, Timestamp } from '@tufjs/models'
 import { asPositiveInteger, asSha256Hex, isJsonObject, jsonField, type JsonObject } from './canonical-json.js'
 import { assertModelMatchesBody, type DelegatedRole, type VerifiedDocument } from './document.js'

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { descriptorBytesMax, type Json } from '@instar/core'
+import { descriptorBytesMax, type Json } from '@instar/formats'
 import { isJsonArray, isJsonObject, jsonField, type JsonObject } from './canonical-json.js'
 import { delegatedRoles, type DelegatedRole } from './document.js'
 import { readKeyTable, readRoleKeys, type DelegatingDocument, type RoleKeys } from './role-keys.js'

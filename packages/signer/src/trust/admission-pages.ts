@@ -3,7 +3,7 @@
 // readmit a revoked peer by withholding a page (R19).
 
 import { isDeepStrictEqual } from 'node:util'
-import { accept, ignore, type Verdict } from '@instar/core'
+import { accept, ignore, type Verdict } from '@instar/formats'
 import {
   admissionPagesMax,
   isAdmissionPage,

@@ -7,7 +7,7 @@ import {
   satisfiesInstarRequirement,
   sha256Hex,
   type Verdict
-} from '@instar/core'
+} from '@instar/formats'
 import { jsonField, type JsonObject } from '../metadata/canonical-json.js'
 import { findDescriptorMismatch } from './trust-queries.js'
 import type { AcceptedDocument, StoredDescriptor, TrustState } from './state.js'

@@ -1,4 +1,4 @@
-import { formatCount } from '@instar/core'
+import { formatCount } from '@instar/formats'
 import { shortenHex } from '../text.js'
 import { delegatedRoles, topLevelRoles, type DelegatedRole, type MetadataRole } from '../metadata/document.js'
 import { rejectAllForkDecision } from '../metadata/root.js'

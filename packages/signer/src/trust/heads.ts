@@ -1,4 +1,4 @@
-import { accept, omitUndefined, reject, type Verdict } from '@instar/core'
+import { accept, omitUndefined, reject, type Verdict } from '@instar/formats'
 import * as z from 'zod'
 import { hashCanonicalJson } from '../metadata/canonical-json.js'
 import type { TufDocument, VerifiedDocument } from '../metadata/document.js'

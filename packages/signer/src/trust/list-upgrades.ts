@@ -1,4 +1,4 @@
-import { computeChainId } from '@instar/core'
+import { computeChainId } from '@instar/formats'
 import type { VerifiedDocument } from '../metadata/document.js'
 import type { ForkDecision } from '../metadata/root.js'
 import type { TargetEntry } from '../metadata/target-entry.js'

@@ -1,4 +1,4 @@
-import { accept, ignore, type Verdict } from '@instar/core'
+import { accept, ignore, type Verdict } from '@instar/formats'
 import { encodeCanonicalJson, type JsonObject, nativeSha256Hex } from '../metadata/canonical-json.js'
 import { delegatedRoles } from '../metadata/document.js'
 import { readEmbeddedTargetValues } from '../metadata/target-entry.js'

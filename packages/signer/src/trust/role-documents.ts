@@ -1,4 +1,4 @@
-import { accept, ignore, type Verdict } from '@instar/core'
+import { accept, ignore, type Verdict } from '@instar/formats'
 import { readAdmissionMetadata } from '../metadata/admission.js'
 import type { JsonObject } from '../metadata/canonical-json.js'
 import { exceedsMaxLifetime } from '../metadata/expiry.js'

@@ -1,4 +1,4 @@
-import { accept, ignore, reject, type Verdict } from '@instar/core'
+import { accept, ignore, reject, type Verdict } from '@instar/formats'
 import {
   readDocumentContent,
   toVerifiedDocument,

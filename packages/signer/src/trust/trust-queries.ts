@@ -1,4 +1,4 @@
-import { parseDescriptorOrOutline } from '@instar/core'
+import { parseDescriptorOrOutline } from '@instar/formats'
 import { emptyAdmissionMetadata, type AdmissionMetadata } from '../metadata/admission.js'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
 import type { PublicKey } from '../metadata/public-key.js'

@@ -1,4 +1,4 @@
-import { accept, ignore, type Verdict } from '@instar/core'
+import { accept, ignore, type Verdict } from '@instar/formats'
 import { isAdmissionPage } from '../metadata/admission-page.js'
 import { jsonField, nativeSha256Hex } from '../metadata/canonical-json.js'
 import {

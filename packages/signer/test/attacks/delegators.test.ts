@@ -1,4 +1,4 @@
-import type { Json } from '@instar/core'
+import type { Json } from '@instar/formats'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { buildDelegatedRoleBody, buildTargetsBody, signDocument } from '../../src/authoring/document-bodies.js'
 import { revokedSerialsTargetPath, tokensTargetPath } from '../../src/metadata/admission.js'
@@ -13,7 +13,7 @@ import {
   effectiveHaltOrders,
   trustFreshUntilMs,
   verifyTrustDocument
-} from '../../src/index.js'
+} from '../../src/internal.js'
 import {
   applyDocuments,
   buildDelegations,

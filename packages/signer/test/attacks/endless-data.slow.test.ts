@@ -2,7 +2,7 @@ import { beforeAll, describe, expect, it } from 'vitest'
 import { signDocument } from '../../src/authoring/document-bodies.js'
 import { toKeyJson } from '../../src/metadata/public-key.js'
 import { hashCanonicalJson } from '../../src/metadata/canonical-json.js'
-import { createKeyPair, verifyTrustDocument } from '../../src/index.js'
+import { createKeyPair, verifyTrustDocument } from '../../src/internal.js'
 import {
   buildDelegations,
   buildRootWithSigners,

@@ -1,4 +1,4 @@
-import { encodeDescriptor } from '@instar/core'
+import { encodeDescriptor } from '@instar/formats'
 import { beforeAll, describe, expect, it } from 'vitest'
 import {
   listDocumentsPeerLacks,
@@ -10,7 +10,7 @@ import {
   summariseTrustHeads,
   verifyTrustDocument,
   type Signer
-} from '../../src/index.js'
+} from '../../src/internal.js'
 import {
   applyDocuments,
   collectTrustFacts,

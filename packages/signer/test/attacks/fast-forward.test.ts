@@ -11,7 +11,7 @@ import {
   trustFreshUntilMs,
   type MetadataRole,
   type TrustState
-} from '../../src/index.js'
+} from '../../src/internal.js'
 import {
   applyDocuments,
   buildDelegations,

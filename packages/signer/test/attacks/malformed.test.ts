@@ -1,4 +1,4 @@
-import type { Json } from '@instar/core'
+import type { Json } from '@instar/formats'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { buildTargetsBody, signBody } from '../../src/authoring/document-bodies.js'
 import { encodeCanonicalJson } from '../../src/metadata/canonical-json.js'

@@ -1,6 +1,6 @@
 import { beforeAll, describe, expect, it } from 'vitest'
 import { signDocument } from '../../src/authoring/document-bodies.js'
-import { createEmptyTrustState, createKeyPair, effectiveHaltOrders, trustFreshUntilMs } from '../../src/index.js'
+import { createEmptyTrustState, createKeyPair, effectiveHaltOrders, trustFreshUntilMs } from '../../src/internal.js'
 import {
   applyUntilStable,
   buildDelegations,

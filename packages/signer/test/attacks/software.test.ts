@@ -1,4 +1,4 @@
-import { encodeDescriptor, type Json } from '@instar/core'
+import { encodeDescriptor, type Json } from '@instar/formats'
 import { beforeAll, describe, expect, it } from 'vitest'
 import {
   buildDelegatedRoleBody,
@@ -17,7 +17,7 @@ import {
   restoreTrustState,
   trustFreshUntilMs,
   verifyTrustDocument
-} from '../../src/index.js'
+} from '../../src/internal.js'
 import {
   applyDocuments,
   buildDelegations,

@@ -1,5 +1,5 @@
 import { ECDH, createPublicKey } from 'node:crypto'
-import type { Json } from '@instar/core'
+import type { Json } from '@instar/formats'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { buildTargetsBody, signBody, signDocument } from '../../src/authoring/document-bodies.js'
 import { toKeyJson } from '../../src/metadata/public-key.js'
@@ -11,7 +11,7 @@ import {
   listUnresolvedForks,
   verifyTrustDocument,
   type Signer
-} from '../../src/index.js'
+} from '../../src/internal.js'
 import {
   applyDocuments,
   buildDelegations,

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { formatHintToRaiseTimeout, InstarError, messageOf, useAndClose } from '@instar/core'
+import { formatHintToRaiseTimeout, InstarError, messageOf, useAndClose } from '@instar/formats'
 import { keepDatabaseFilesOpen, syncLevelLogs } from '@instar/disk/level'
 import type { DeadlineScheduler } from '../deadlines.js'
 import type { SerialCommandQueue } from '../state/command-queue.js'

@@ -4,7 +4,7 @@
 // checkpoint has expired. It begins earlier if a further conversion has arrived, because each read must pass through all of them.
 
 import { setTimeout as wait } from 'node:timers/promises'
-import { listActiveConversions, type StateMeta, type UnfinishedConversion } from '@instar/core'
+import { listActiveConversions, type StateMeta, type UnfinishedConversion } from '@instar/formats'
 import { measureFreeDiskBytes } from '@instar/disk'
 import { keepDatabaseFilesOpen } from '@instar/disk/level'
 import type { ServedVersionRegistry } from '../code/served-version-registry.js'

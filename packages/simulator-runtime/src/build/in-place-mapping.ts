@@ -5,7 +5,7 @@
 //   the entries that have not changed since, unless it needs their rows.
 // - It builds the other collections in the conversion's own key space.
 
-import { messageOf, type ConversionLayout } from '@instar/core'
+import { messageOf, type ConversionLayout } from '@instar/formats'
 import { mountCollections, type IndexSpaces } from '../collections/catalog.js'
 import { toCollectionPrefix } from '../collections/indexes.js'
 import type { InPlaceCode } from '../conversion/layout.js'

@@ -1,4 +1,4 @@
-import { errorCodeOf, InstarError, messageOf } from '@instar/core'
+import { errorCodeOf, InstarError, messageOf } from '@instar/formats'
 import type { StateDatabase } from '../state/database.js'
 import type { Initialize } from '../definition/define-class.js'
 import { WriteLayer, type ByteKey } from '../state/write-layer.js'

@@ -1,4 +1,4 @@
-import type { StateKeyPrefixes, UpgradeStep } from '@instar/core'
+import type { StateKeyPrefixes, UpgradeStep } from '@instar/formats'
 import type { StateDatabase } from '../state/database.js'
 import type { UpgradeStepCode } from '../code/load-code.js'
 import type { EntriesTransform } from '../definition/entries.js'

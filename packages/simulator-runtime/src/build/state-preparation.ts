@@ -1,4 +1,4 @@
-import { invariant, messageOf, type StateMeta, type UpgradeStep } from '@instar/core'
+import { invariant, messageOf, type StateMeta, type UpgradeStep } from '@instar/formats'
 import type { ServedVersionRegistry } from '../code/served-version-registry.js'
 import type { HostLog, TwinBuildProgress } from '../host-types.js'
 import type { UpgradeStepCode } from '../code/load-code.js'

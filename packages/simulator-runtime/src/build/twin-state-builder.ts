@@ -1,4 +1,4 @@
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import { BackgroundStateBuild } from './background-build.js'
 import type { UpgradeStatePreparationInit } from './state-preparation.js'
 import { createTwinStateMapping } from './state-mapping.js'

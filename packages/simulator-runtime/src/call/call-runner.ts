@@ -1,4 +1,4 @@
-import { CallError, isTimerCaller } from '@instar/core'
+import { CallError, isTimerCaller } from '@instar/formats'
 import { contractMethodName, decodeValue, encodeValue, openSessionMethodName } from '../codec/index.js'
 import type { EncodedCallResult, HostCallRequest, HostLog, HostRuntimeStats } from '../host-types.js'
 import { CommandRunner } from './command-runner.js'

@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import type { FacadeChain } from '../code/chain.js'
 import type { Facade } from '../code/facade.js'
 import { authorErrorToCallError, createDisallowedError, createOutOfContractError } from '../code/call-errors.js'

@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { createDeadlineExceededError } from '../code/call-errors.js'
 import type { HostCallRequest } from '../host-types.js'
 import type { OutboxCall } from '../outbox/outbox-call.js'

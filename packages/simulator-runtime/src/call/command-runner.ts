@@ -1,4 +1,4 @@
-import { type CallError, InFlightMap } from '@instar/core'
+import { type CallError, InFlightMap } from '@instar/formats'
 import type { Facade, FacadeMethod } from '../code/facade.js'
 import {
   createBusyError,

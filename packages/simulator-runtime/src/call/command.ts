@@ -1,4 +1,4 @@
-import { CallError, formatHintToRaiseTimeout } from '@instar/core'
+import { CallError, formatHintToRaiseTimeout } from '@instar/formats'
 import { createDeadlineExceededError, createUpgradingError } from '../code/call-errors.js'
 import type { SimulationFailure } from '../code/served-version-registry.js'
 import type { DeadlineHandle } from '../deadlines.js'

@@ -1,4 +1,4 @@
-import { isTimerCaller, toCallerNameSeenByService } from '@instar/core'
+import { isTimerCaller, toCallerNameSeenByService } from '@instar/formats'
 import { timerCaller, type TimerOptions } from '../definition/timer.js'
 import type { AtomicOf, Contract, SendsOf, StubOf, TimersOf } from '../contract/contract.js'
 import type { GrpcDefinition } from '../contract/grpc.js'

@@ -1,4 +1,4 @@
-import { CallError, omitUndefined } from '@instar/core'
+import { CallError, omitUndefined } from '@instar/formats'
 import type { StandardJSONSchemaV1, StandardSchemaV1 } from '@standard-schema/spec'
 import type { FacadeChain } from '../code/chain.js'
 import type { Facade, FacadeCode, FacadeMethod } from '../code/facade.js'

@@ -1,4 +1,4 @@
-import { CallError, isRetryable, isTimerCaller } from '@instar/core'
+import { CallError, isRetryable, isTimerCaller } from '@instar/formats'
 import { decodeValue, encodeValue } from '../codec/codec.js'
 import type { EncodedCallResult, HostCallRequest } from '../host-types.js'
 import { timerLimits, type StoredTimer } from '../timers/timer.js'

@@ -1,4 +1,4 @@
-import { appendHopToCallTrail, CallError, omitUndefined } from '@instar/core'
+import { appendHopToCallTrail, CallError, omitUndefined } from '@instar/formats'
 import { callPayloadBytesMax, decodeValue, encodeValue } from '../codec/codec.js'
 import type { Contract, Method, MethodKind, StubOf } from '../contract/contract.js'
 import type { HostCallRequest, HostRuntimeInit, OutgoingCall } from '../host-types.js'

@@ -1,4 +1,4 @@
-import { type CallError, InFlightMap } from '@instar/core'
+import { type CallError, InFlightMap } from '@instar/formats'
 import type { HostCallRequest } from '../host-types.js'
 import { createVersionNotServedError, validateRequestArguments } from './dispatch.js'
 import type { Facade, FacadeMethod } from '../code/facade.js'

@@ -4,7 +4,7 @@
 // 2. The request ends with an empty result whose head has `endsMethod`. So the host commits and stores it like any other success.
 // 3. The host responds with the error `Failed` and a `location`, because there is no result. The gateway sends an HTTP caller the redirect.
 
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { encodeValue } from '../codec/codec.js'
 import type { MethodKind } from '../contract/contract.js'
 import type { EncodedCallResult, HttpResponseHead } from '../host-types.js'

@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import type { Facade, FacadeMethod } from '../code/facade.js'
 import { createDeadlineExceededError, createUpgradingError } from '../code/call-errors.js'
 import type { ServedVersionRegistry } from '../code/served-version-registry.js'

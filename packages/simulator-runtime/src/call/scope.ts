@@ -1,4 +1,4 @@
-import { formatHintToRaiseTimeout } from '@instar/core'
+import { formatHintToRaiseTimeout } from '@instar/formats'
 import type { GrpcDefinition } from '../contract/grpc.js'
 import type { HttpRoute } from '../contract/route-url.js'
 import type { ConfigResolver } from '../code/config-resolver.js'

@@ -1,7 +1,7 @@
 // Converts a call to another contract without running it (§9). The converters are those of the derived simulation objects that the host has
 // loaded, so the converted call means what the original means.
 
-import { CallError, messageOf } from '@instar/core'
+import { CallError, messageOf } from '@instar/formats'
 import { decodeValue, encodeValue } from '../codec/codec.js'
 import { isBuiltInMethod } from '../codec/value-call.js'
 import type { Contract } from '../contract/contract.js'

@@ -6,7 +6,7 @@ import {
   isHttpErrorResponse,
   messageOf,
   omitUndefined
-} from '@instar/core'
+} from '@instar/formats'
 import type { FacadeCode } from './facade.js'
 import { HttpFailed } from '../definition/call-refusal.js'
 

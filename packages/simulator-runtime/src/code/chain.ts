@@ -1,4 +1,4 @@
-import { invariant, type StateMeta } from '@instar/core'
+import { invariant, type StateMeta } from '@instar/formats'
 import type { LoadedCode } from './load-code.js'
 import { createFacade, type Facade, type FacadeCode } from './facade.js'
 import { indexSpacesOf } from '../collections/catalog.js'

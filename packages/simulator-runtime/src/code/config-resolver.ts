@@ -6,7 +6,7 @@ import {
   splitGrantName,
   type HostPlan,
   type ObjectPlan
-} from '@instar/core'
+} from '@instar/formats'
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { ConfigValues } from '../definition/config.js'
 import { createRequiredConfigValidator } from '../definition/define-program.js'

@@ -4,7 +4,7 @@ import {
   type HostPlan,
   type ObjectPlan,
   type SimulationPlan
-} from '@instar/core'
+} from '@instar/formats'
 import { getDeclaredContract, type Contract, type DeclaredCall } from '../contract/contract.js'
 import type { ClassDefinition } from '../definition/define-class.js'
 import { createProgramProxyClass, createRequiredConfigValidator } from '../definition/define-program.js'

@@ -1,5 +1,5 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
-import type { CalledContract, SimulationModel } from '@instar/core'
+import type { CalledContract, SimulationModel } from '@instar/formats'
 import type { Contract, MethodKind } from '../contract/contract.js'
 import type { GrpcDefinition } from '../contract/grpc.js'
 import type { HttpRoute } from '../contract/route-url.js'

@@ -1,4 +1,4 @@
-import type { CalledContract } from '@instar/core'
+import type { CalledContract } from '@instar/formats'
 import type { Contract } from '../contract/contract.js'
 import {
   compareContractTypes,

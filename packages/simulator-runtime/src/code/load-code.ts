@@ -6,7 +6,7 @@ import {
   type HostPlan,
   type StateKeyPrefixes,
   type UpgradeStep
-} from '@instar/core'
+} from '@instar/formats'
 import type { Initialize, ReadEntry } from '../definition/define-class.js'
 import type { Transform, UpgradeDefinition, Verify } from '../definition/define-upgrade.js'
 import type { EntriesTransform } from '../definition/entries.js'

@@ -1,4 +1,4 @@
-import { CallError, type FailedCall, messageOf, omitUndefined, type StateMeta } from '@instar/core'
+import { CallError, type FailedCall, messageOf, omitUndefined, type StateMeta } from '@instar/formats'
 import type { SimulationObjectFailure } from '../host-types.js'
 import type { LoadedCode } from './load-code.js'
 import { putMetaRecord } from '../state/meta.js'

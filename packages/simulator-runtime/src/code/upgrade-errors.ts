@@ -1,6 +1,6 @@
 // The errors of a failed upgrade or rollback, which classes and programs report in the same way.
 
-import { InstarError, messageOf, omitUndefined, type HostPlan } from '@instar/core'
+import { InstarError, messageOf, omitUndefined, type HostPlan } from '@instar/formats'
 
 /** Adds to an error the version whose upgrade step has failed. An upgrade through several versions can then report which one failed. */
 export function addFailedVersionToError(step: number, error: unknown): Error {

@@ -1,4 +1,4 @@
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import { callPayloadBytesMax, encodeValue } from '../codec/codec.js'
 import type { FacadeCode, FacadeMethod } from './facade.js'

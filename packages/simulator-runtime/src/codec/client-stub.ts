@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import type { Contract, MethodKind } from '../contract/contract.js'
 import type { ClientOf, WatchEvent, WatchOptions } from '../contract/watch.js'
 import { deserializeCallResult, encodeCallArguments } from './value-call.js'

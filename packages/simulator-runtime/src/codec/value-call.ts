@@ -1,4 +1,4 @@
-import { CallError, messageOf } from '@instar/core'
+import { CallError, messageOf } from '@instar/formats'
 import { callPayloadBytesMax, decodeValue, encodeValue } from './codec.js'
 import { contractMethodName } from './served-contract.js'
 

@@ -3,7 +3,7 @@
 // One rule keeps indexes right through upgrades, rollbacks and crashes: before a host serves a call, the catalog lists exactly the indexes
 // that this host maintains. The host builds a missing index, and forgets any other; see `../open/reconcile-collections.ts`.
 
-import type { CollectionCatalog, StateMeta } from '@instar/core'
+import type { CollectionCatalog, StateMeta } from '@instar/formats'
 import { toKeySpacePrefix } from '../state/key-spaces.js'
 import type { ByteKey } from '../state/write-layer.js'
 import type { CollectionType, CollectionTypes } from './collection-type.js'

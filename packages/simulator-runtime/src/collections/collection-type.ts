@@ -1,6 +1,6 @@
 // Interprets the collections that a class declares: checks the declaration, and encodes and validates entries.
 
-import { messageOf, sha256Hex } from '@instar/core'
+import { messageOf, sha256Hex } from '@instar/formats'
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { CollectionDefinition, CollectionDefinitions, IndexInit } from '../definition/collection.js'
 import type { ReadEntry } from '../definition/define-class.js'

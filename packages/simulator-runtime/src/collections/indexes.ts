@@ -5,7 +5,7 @@
 //
 // An index is plain data. So the running host can build the indexes of the next version without loading that version's code.
 
-import { sha256Hex } from '@instar/core'
+import { sha256Hex } from '@instar/formats'
 import { formatLiteral } from '../definition/derive/shapes/shape.js'
 import { isObjectWithFields, type PlainObject } from '../definition/derive/values.js'
 import type { ByteKey } from '../state/write-layer.js'

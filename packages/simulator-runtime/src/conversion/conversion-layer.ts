@@ -9,7 +9,7 @@
 // So while the cursor is at the start, the state below is a complete state of the old version, with right indexes. A rollback only removes
 // the layer. KVolve converts lazily too, but tags each entry with its version (Saur, Dumitraş and Hicks, ICSME 2016).
 
-import type { UnfinishedConversion } from '@instar/core'
+import type { UnfinishedConversion } from '@instar/formats'
 import type { LevelSnapshot } from '@instar/disk/level'
 import { mountIndexes } from '../collections/catalog.js'
 import { listRows, toCollectionPrefix, type MountedIndex } from '../collections/indexes.js'

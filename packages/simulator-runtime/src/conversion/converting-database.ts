@@ -1,4 +1,4 @@
-import { omitUndefined, type UnfinishedConversion } from '@instar/core'
+import { omitUndefined, type UnfinishedConversion } from '@instar/formats'
 import type { LevelSnapshot } from '@instar/disk/level'
 import type { LevelOperation, LevelRange, NodeLevelMethods, StateDatabase } from '../state/database.js'
 import { iterateStoredEntries } from '../state/merged-entries.js'

@@ -1,7 +1,7 @@
 // Decides what a derived upgrade does with each collection (§8). The decision uses only the upgrade's code, so the author's plan, the
 // rehearsal and every peer agree on it.
 
-import { isSameJson, type ConversionLayout } from '@instar/core'
+import { isSameJson, type ConversionLayout } from '@instar/formats'
 import { compileCollections, type CollectionType, type CollectionTypes } from '../collections/collection-type.js'
 import { computeIndexId, type IndexDefinition, type PathStep } from '../collections/indexes.js'
 import type { UpgradeDefinition } from '../definition/define-upgrade.js'

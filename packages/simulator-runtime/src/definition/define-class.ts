@@ -1,4 +1,4 @@
-import { omitUndefined } from '@instar/core/defined'
+import { omitUndefined } from '@instar/formats/defined'
 import type { Contract, DeclaredCall, ObjectOf, TimersOf } from '../contract/contract.js'
 import type { StateView } from './state-view.js'
 import type { ConfigOptions } from './config.js'

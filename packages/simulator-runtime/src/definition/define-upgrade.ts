@@ -1,4 +1,4 @@
-import { omitUndefined } from '@instar/core/defined'
+import { omitUndefined } from '@instar/formats/defined'
 import type { Contract, DeclaredCall, ObjectOf } from '../contract/contract.js'
 import { deriveUpgrade, type DerivedUpgradeMetadata, type DeriveOptions } from './derive/derive.js'
 import { isObjectWithFields } from './derive/values.js'

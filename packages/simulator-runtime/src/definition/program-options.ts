@@ -1,4 +1,4 @@
-import type { Program } from '@instar/core'
+import type { Program } from '@instar/formats'
 import type { DeclaredCall } from '../contract/contract.js'
 
 /**

@@ -1,4 +1,4 @@
-import { invariant, type ConversionLayout, type StateMeta, type UpgradeStep } from '@instar/core'
+import { invariant, type ConversionLayout, type StateMeta, type UpgradeStep } from '@instar/formats'
 import type { EntryConverter } from '../build/entry-converter.js'
 import {
   createRollbackStateMapping,

@@ -1,6 +1,6 @@
 // Mounts, begins and undoes the conversions in place while a host opens its state; see `../conversion/conversion-layer.ts`.
 
-import { InstarError, invariant, listActiveConversions, type StateMeta } from '@instar/core'
+import { InstarError, invariant, listActiveConversions, type StateMeta } from '@instar/formats'
 import { findOrReopenConversion } from '../build/conversion-sweeper.js'
 import { refuseWritesToStayingCollections } from '../build/in-place-mapping.js'
 import { createRollbackStateMapping } from '../build/state-mapping.js'

@@ -5,7 +5,14 @@
 //   indexes, in place. Each change is one atomic write together with the original, which is set aside. After a kill, the mark is still
 //   there, and the next host continues. A revert or a repair that restores earlier collections does the same.
 
-import { InstarError, isSameJson, messageOf, omitUndefined, type CollectionCatalog, type StateMeta } from '@instar/core'
+import {
+  InstarError,
+  isSameJson,
+  messageOf,
+  omitUndefined,
+  type CollectionCatalog,
+  type StateMeta
+} from '@instar/formats'
 import { formatStateKey } from '../build/entry-converter.js'
 import { createDuplicateError } from '../build/index-mapping.js'
 import { NewStateAccessForTransform, OldStateAccessForTransform } from '../state/transform-access.js'

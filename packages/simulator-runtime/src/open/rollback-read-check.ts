@@ -1,5 +1,5 @@
 import { AsyncResource } from 'node:async_hooks'
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import type { ReadEntry } from '../definition/define-class.js'
 import { LazyStateEntry } from '../build/state-mapping.js'
 import { formatStateKey } from '../build/entry-converter.js'

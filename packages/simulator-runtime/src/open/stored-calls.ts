@@ -8,7 +8,7 @@
 //
 // A call that another contract cannot express keeps its own. The status reports it if it cannot run.
 
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import {
   createUnchangedCallConverter,
   findFacadeCode,

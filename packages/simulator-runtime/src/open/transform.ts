@@ -1,4 +1,4 @@
-import { formatHintToRaiseTimeout, InstarError, messageOf } from '@instar/core'
+import { formatHintToRaiseTimeout, InstarError, messageOf } from '@instar/formats'
 import { NewStateAccessForTransform, OldStateAccessForTransform } from '../state/transform-access.js'
 import { ConversionCursor } from '../build/cursor.js'
 import type { StateMapping } from '../build/state-mapping.js'

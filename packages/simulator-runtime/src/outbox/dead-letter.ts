@@ -1,4 +1,4 @@
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import { decodeRecordFields, encodeValue } from '../codec/codec.js'
 import type { StateDatabase } from '../state/database.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { parseTraceparent } from '@instar/core'
+import { parseTraceparent } from '@instar/formats'
 import { decodeRecordFields, encodeValue } from '../codec/codec.js'
 import { decodeEarlierCalls, encodeEarlierCalls, type EarlierCall } from '../codec/earlier-calls.js'
 import type { ByteKey, WriteLayer } from '../state/write-layer.js'

@@ -1,4 +1,4 @@
-import { CallError, computeBackoffMs, omitUndefined } from '@instar/core'
+import { CallError, computeBackoffMs, omitUndefined } from '@instar/formats'
 import type { DeadlineScheduler } from '../deadlines.js'
 import { createBusyError } from '../code/call-errors.js'
 import type { SessionRequestPermit } from '../sessions/sessions.js'

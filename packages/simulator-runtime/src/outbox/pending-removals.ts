@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import type { OutboxEntry } from './queued-call.js'
 
 interface Removal {

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import type { HostRuntimeLimits } from '../host-types.js'
 import type { ByteKey } from '../state/write-layer.js'
 import type { StoredOutboxCall } from './outbox-call.js'

@@ -1,4 +1,4 @@
-import { CallError, isRetryable, messageOf, omitUndefined } from '@instar/core'
+import { CallError, isRetryable, messageOf, omitUndefined } from '@instar/formats'
 import { callWithCodec, commitStatusMethodName, openSession, outboxSessionArguments } from '../codec/index.js'
 import { classifyOutgoingCallError } from '../code/call-errors.js'
 import type { CompletedOutgoingCall, HostRuntimeInit, HostRuntimeLimits, OutgoingCall } from '../host-types.js'

@@ -1,4 +1,4 @@
-import { useAndClose } from '@instar/core'
+import { useAndClose } from '@instar/formats'
 import { openStateDatabase } from '../state/database.js'
 import { WriteLayer } from '../state/write-layer.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'

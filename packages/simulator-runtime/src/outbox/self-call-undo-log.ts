@@ -1,4 +1,4 @@
-import { type StateMeta, useAndClose } from '@instar/core'
+import { type StateMeta, useAndClose } from '@instar/formats'
 import { toKeySpacePrefix, toUndoKeySpace } from '../state/key-spaces.js'
 import type { ByteKey, WriteLayer } from '../state/write-layer.js'
 import { iterateStoredEntries } from '../state/merged-entries.js'

@@ -1,4 +1,4 @@
-import { CallError, isImplementationError, isRetryable } from '@instar/core'
+import { CallError, isImplementationError, isRetryable } from '@instar/formats'
 import { responseTooLargeReason } from '../sessions/session-records.js'
 
 /**

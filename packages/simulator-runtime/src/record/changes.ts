@@ -11,7 +11,7 @@ import {
   type StateMeta,
   type UnfinishedConversion,
   type UpgradeStep
-} from '@instar/core'
+} from '@instar/formats'
 import type { StateDatabase } from '../state/database.js'
 import type { LoadedCode, UpgradeStepCode } from '../code/load-code.js'
 import { markResponsesAsRolledBack } from '../sessions/session-records.js'

@@ -1,6 +1,6 @@
 // How a conversion changes the `meta` record: when it begins, when a revert takes it up again, and when it ends.
 
-import { omitUndefined, type CodeRef, type StateMeta, type UnfinishedConversion } from '@instar/core'
+import { omitUndefined, type CodeRef, type StateMeta, type UnfinishedConversion } from '@instar/formats'
 import {
   indexSpacesOf,
   listIndexDefinitions,

@@ -1,4 +1,4 @@
-import type { HostPlan, StateMeta, ObjectPlan, UpgradeStep } from '@instar/core'
+import type { HostPlan, StateMeta, ObjectPlan, UpgradeStep } from '@instar/formats'
 import { retainOldState } from './retained-states.js'
 import { clearUniqueWritesMark, markStatesWithUniqueWrites } from '../state/set-aside.js'
 

@@ -1,7 +1,7 @@
 // The `meta` record in the database says which version a state has, and which key spaces hold its data (§10). Classes and programs use the
 // same record.
 
-import { InstarError, invariant, omitUndefined, type StateKeyPrefixes, type StateMeta } from '@instar/core'
+import { InstarError, invariant, omitUndefined, type StateKeyPrefixes, type StateMeta } from '@instar/formats'
 import type { FacadeCode } from '../code/facade.js'
 import type { HostRuntimeInit } from '../host-types.js'
 import type { DatabaseWithDirectory } from '../state/database.js'

@@ -1,4 +1,4 @@
-import { InstarError, omitUndefined, type RestorableState, type StateMeta, useAndClose } from '@instar/core'
+import { InstarError, omitUndefined, type RestorableState, type StateMeta, useAndClose } from '@instar/formats'
 import { symlinkSafeFs } from '@instar/disk'
 import { TableVerifier } from '@instar/disk/level'
 import { toCheckpointPath } from '../state/checkpoints.js'

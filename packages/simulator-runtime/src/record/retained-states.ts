@@ -1,4 +1,10 @@
-import { type HostPlan, omitUndefined, type RestorableState, type StateKeyPrefixes, type StateMeta } from '@instar/core'
+import {
+  type HostPlan,
+  omitUndefined,
+  type RestorableState,
+  type StateKeyPrefixes,
+  type StateMeta
+} from '@instar/formats'
 import { createCheckpoint } from '../state/checkpoints.js'
 import type { DatabaseWithDirectory } from '../state/database.js'
 import { listKeySpaces } from '../state/key-spaces.js'

@@ -17,7 +17,7 @@ import {
   type DataLoss,
   type Finding,
   type TableInventory
-} from '@instar/core'
+} from '@instar/formats'
 import type { StateDatabase } from '../state/database.js'
 import type { OldAndNew } from '../definition/derive/link.js'
 import { listFieldsWithDeclaredLoss } from '../definition/derive/losses.js'

@@ -6,7 +6,7 @@
 // 2. A transform in one piece has moved it: new or changed entries have most of its values. An entry-by-entry transform needs no such
 //    rule, because its converter knows which entries it has dropped.
 
-import { maybeParseJson } from '@instar/core'
+import { maybeParseJson } from '@instar/formats'
 import { splitSublevelKey } from '../build/state-mapping.js'
 import { encodeStoredValue } from '../collections/stored-value.js'
 import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/key-spaces.js'

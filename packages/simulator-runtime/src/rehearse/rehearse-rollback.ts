@@ -1,4 +1,4 @@
-import type { HostPlan, StateMeta } from '@instar/core'
+import type { HostPlan, StateMeta } from '@instar/formats'
 import { applyHostPlanToState, type ApplyHostPlanInit } from '../open/apply-plan.js'
 import { iterateEntriesExcept, iterateEntryChunks } from '../state/merged-entries.js'
 import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/key-spaces.js'

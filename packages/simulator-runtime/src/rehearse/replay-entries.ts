@@ -1,4 +1,4 @@
-import { messageOf, omitUndefined, type StateKeyPrefixes } from '@instar/core'
+import { messageOf, omitUndefined, type StateKeyPrefixes } from '@instar/formats'
 import type { StateDatabase } from '../state/database.js'
 import { formatStateKey } from '../build/entry-converter.js'
 import { LazyStateEntry } from '../build/state-mapping.js'

@@ -5,7 +5,7 @@
 // two, at the first byte in which the keys differ, and adds both halves to a queue. If the search runs to its end, it returns every entry
 // exactly once.
 
-import { useAndClose } from '@instar/core'
+import { useAndClose } from '@instar/formats'
 import type { StateDatabase } from '../state/database.js'
 import { iterateStoredEntries } from '../state/merged-entries.js'
 import type { ByteKey, ByteKeyRange } from '../state/write-layer.js'

@@ -1,7 +1,7 @@
 // Views the state of a class as tables, so that the rules for a program's tables apply to it. Each collection is a table, and its
 // top-level fields are the columns. Each other sublevel or key prefix is a table without columns.
 
-import { isDeclaredLoss, nameSuggestsTemporaryData, toOneLine, type TableInventory } from '@instar/core'
+import { isDeclaredLoss, nameSuggestsTemporaryData, toOneLine, type TableInventory } from '@instar/formats'
 import type { StateDatabase } from '../state/database.js'
 import { splitSublevelKey } from '../build/state-mapping.js'
 import type { CollectionType, CollectionTypes } from '../collections/collection-type.js'

@@ -5,7 +5,7 @@ import {
   type DataCountRequest,
   type HostPlan,
   type StateMeta
-} from '@instar/core'
+} from '@instar/formats'
 import { defaultHostLimits } from '../default-limits.js'
 import type { HostRuntimeInit } from '../host-types.js'
 import { applyHostPlanToState } from '../open/apply-plan.js'

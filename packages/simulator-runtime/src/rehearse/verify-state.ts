@@ -1,4 +1,4 @@
-import { InstarError, messageOf, type StateMeta } from '@instar/core'
+import { InstarError, messageOf, type StateMeta } from '@instar/formats'
 import { OldStateAccessForTransform } from '../state/transform-access.js'
 import { LazyStateEntry } from '../build/state-mapping.js'
 import { formatStateKey } from '../build/entry-converter.js'

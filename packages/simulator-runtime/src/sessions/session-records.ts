@@ -1,4 +1,11 @@
-import { CallError, type CallErrorDetail, InFlightMap, invariant, isCallErrorCode, omitUndefined } from '@instar/core'
+import {
+  CallError,
+  type CallErrorDetail,
+  InFlightMap,
+  invariant,
+  isCallErrorCode,
+  omitUndefined
+} from '@instar/formats'
 import type { StateDatabase } from '../state/database.js'
 import { decodeRecordFields, encodeValue } from '../codec/codec.js'
 import { otherHeadersReason } from '../codec/value-call.js'

@@ -1,5 +1,5 @@
 import { hash, randomBytes } from 'node:crypto'
-import { CallError, InFlightMap } from '@instar/core'
+import { CallError, InFlightMap } from '@instar/formats'
 import type { StateDatabase } from '../state/database.js'
 import type { HeaderBinding, HeadersDigest, HostCallRequest, HostRuntimeLimits } from '../host-types.js'
 import type { ByteKey, WriteLayer } from '../state/write-layer.js'

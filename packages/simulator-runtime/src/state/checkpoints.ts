@@ -3,7 +3,7 @@
 
 import { readdir, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { ignoreMissingFile, invariant, type StateMeta } from '@instar/core'
+import { ignoreMissingFile, invariant, type StateMeta } from '@instar/formats'
 import { syncPath } from '@instar/disk'
 import { copyDatabase } from '@instar/disk/level'
 

@@ -1,4 +1,4 @@
-import { errorCodeOf, InstarError, messageOf, type ErrorCode } from '@instar/core'
+import { errorCodeOf, InstarError, messageOf, type ErrorCode } from '@instar/formats'
 import { Level } from 'level'
 import {
   type BinaryLevelDatabase,

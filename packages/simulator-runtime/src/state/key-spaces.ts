@@ -1,4 +1,4 @@
-import type { StateKeyPrefixes, StateMeta, UnfinishedConversion } from '@instar/core'
+import type { StateKeyPrefixes, StateMeta, UnfinishedConversion } from '@instar/formats'
 import type { StateDatabase } from './database.js'
 import { byteKeyToBuffer, type ByteKey } from './write-layer.js'
 import { toPrefixKeyRange, toPrefixUpperBound } from './view.js'

@@ -1,4 +1,4 @@
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import type { LevelSnapshot } from '@instar/disk/level'
 import type { StateDatabase } from './database.js'
 import type { EntryChunkIterator } from './access.js'

@@ -1,6 +1,6 @@
 import { lstat, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { ignoreMissingFile, InstarError, sha256Hex, useAndClose, type StateMeta } from '@instar/core'
+import { ignoreMissingFile, InstarError, sha256Hex, useAndClose, type StateMeta } from '@instar/formats'
 import { writeFileSynced } from '@instar/disk'
 import { type LevelSnapshot, TableVerifier } from '@instar/disk/level'
 import { openStateDatabase, type StateDatabase } from './database.js'

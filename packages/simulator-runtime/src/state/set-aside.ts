@@ -5,7 +5,7 @@
 import { isUtf8 } from 'node:buffer'
 import { open, type FileHandle } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { InstarError, invariant, type StateMeta, useAndClose } from '@instar/core'
+import { InstarError, invariant, type StateMeta, useAndClose } from '@instar/formats'
 import { measureFreeDiskBytes, symlinkSafeFs, syncPath, writeSynced } from '@instar/disk'
 import { BackgroundThrottle } from './background-throttle.js'
 import type { DatabaseWithDirectory } from './database.js'

@@ -1,4 +1,4 @@
-import type { OldStateBackup, StateKeyPrefixes, StateMeta } from '@instar/core'
+import type { OldStateBackup, StateKeyPrefixes, StateMeta } from '@instar/formats'
 import { estimateRangeBytesOnDisk, type StateDatabase } from './database.js'
 import { listKeySpaces, toKeySpacePrefix } from './key-spaces.js'
 import { toPrefixUpperBound } from './view.js'

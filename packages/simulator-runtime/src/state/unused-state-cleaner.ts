@@ -1,4 +1,4 @@
-import type { StateMeta } from '@instar/core'
+import type { StateMeta } from '@instar/formats'
 import type { HostLog } from '../host-types.js'
 import { WriteLayer } from './write-layer.js'
 import { BackgroundThrottle } from './background-throttle.js'

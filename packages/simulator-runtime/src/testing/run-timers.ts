@@ -1,4 +1,4 @@
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { encodeValue } from '../codec/index.js'
 import type { HostRuntime } from '../host-runtime.js'
 import type { HostCallRequest } from '../host-types.js'

@@ -1,4 +1,4 @@
-import { parseTraceparent, type CallError } from '@instar/core'
+import { parseTraceparent, type CallError } from '@instar/formats'
 import type { HostCallRequest, HttpResponseHead } from '../host-types.js'
 
 /** An HTTP client for tests. It sends back all cookies that it receives, whatever their path, domain or age, and does not follow redirects. */

@@ -13,7 +13,7 @@ import {
   type Rollback,
   type StateMeta,
   toCallError
-} from '@instar/core'
+} from '@instar/formats'
 import { resolveRealPath } from '@instar/disk'
 import { shareDatabase } from '@instar/disk/level'
 import {

@@ -9,7 +9,7 @@ import {
   type SimulationPlan,
   type TransformKind,
   type UpgradeStep
-} from '@instar/core'
+} from '@instar/formats'
 import { getDeclaredContract, type Contract, type DeclaredCall } from '../contract/contract.js'
 import type { ClassDefinition } from '../definition/define-class.js'
 import type { UpgradeDefinition } from '../definition/define-upgrade.js'

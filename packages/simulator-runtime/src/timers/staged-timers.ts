@@ -1,4 +1,4 @@
-import { toTimerCallerName } from '@instar/core'
+import { toTimerCallerName } from '@instar/formats'
 import { encodeValue } from '../codec/codec.js'
 import type { Contract, ArgumentsSchema } from '../contract/contract.js'
 import type { TimerOptions } from '../definition/timer.js'

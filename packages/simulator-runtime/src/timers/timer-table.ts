@@ -1,4 +1,4 @@
-import type { StateMeta } from '@instar/core'
+import type { StateMeta } from '@instar/formats'
 import { decodeValue } from '../codec/codec.js'
 import { addEarlierCall, listCallsBefore } from '../codec/earlier-calls.js'
 import { toKeySpacePrefix, toUndoKeySpace } from '../state/key-spaces.js'

@@ -1,4 +1,4 @@
-import { computeBackoffMs } from '@instar/core'
+import { computeBackoffMs } from '@instar/formats'
 import { decodeRecordFields, encodeValue } from '../codec/codec.js'
 import { decodeEarlierCalls, encodeEarlierCalls, type EarlierCall } from '../codec/earlier-calls.js'
 

@@ -1,4 +1,4 @@
-import { CallError, toTimerCallerName, type StateMeta } from '@instar/core'
+import { CallError, toTimerCallerName, type StateMeta } from '@instar/formats'
 import { encodeValue } from '../codec/codec.js'
 import { placeholderPeerId } from '../members.js'
 import type { SerialCommandQueue } from '../state/command-queue.js'

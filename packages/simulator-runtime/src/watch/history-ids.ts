@@ -3,7 +3,7 @@
 // subscriber.
 
 import { randomBytes } from 'node:crypto'
-import { useAndClose } from '@instar/core'
+import { useAndClose } from '@instar/formats'
 import { openStateDatabase } from '../state/database.js'
 import { WriteLayer } from '../state/write-layer.js'
 import { writeBatchSynced, type StateStore } from '../state/store.js'

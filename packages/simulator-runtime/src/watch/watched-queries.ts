@@ -2,7 +2,7 @@
 // keys that run has read. When a stored write makes the result stale, the host reports the id, once. The gateway then decides whether and
 // when the query runs again.
 
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { resolveCallTarget } from '../call/dispatch.js'
 import type { HostComponents } from '../call/request-environment.js'
 import { encodeValue } from '../codec/codec.js'

@@ -1,4 +1,4 @@
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import { expect, it } from 'vitest'
 import { z } from 'zod'
 import { validateWithSchema } from '../../src/code/validate.js'

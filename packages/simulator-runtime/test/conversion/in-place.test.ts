@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { useAndClose } from '@instar/core'
+import { useAndClose } from '@instar/formats'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import * as z from 'zod'
 import { restoreRetainedState } from '../../src/peer.js'

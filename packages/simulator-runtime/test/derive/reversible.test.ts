@@ -1,4 +1,4 @@
-import { splitDeclaredLosses } from '@instar/core'
+import { splitDeclaredLosses } from '@instar/formats'
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import { expect, it } from 'vitest'
 import { z } from 'zod'

@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { HostPlan } from '@instar/core'
+import type { HostPlan } from '@instar/formats'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { z } from 'zod'
 import { decodeValue, encodeValue } from '../../src/codec/codec.js'

@@ -1,6 +1,6 @@
 // A peer that is several versions behind catches up in one upgrade (§14). Each step is stored separately, but no intermediate version runs.
 
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import { Level } from 'level'
 import { cp, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

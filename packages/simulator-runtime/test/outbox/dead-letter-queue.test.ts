@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { CallError, useAndClose } from '@instar/core'
+import { CallError, useAndClose } from '@instar/formats'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import type { HostRuntimeLimits } from '../../src/host-types.js'
 import { markRestoredCallsAsPossiblyDelivered } from '../../src/outbox/restored-calls.js'

@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { CallError } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { decodeValue } from '../../src/codec/index.js'
 import type { OutgoingCall } from '../../src/host-types.js'

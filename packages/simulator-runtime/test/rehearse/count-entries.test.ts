@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { describeFinding, type DataCount } from '@instar/core'
+import { describeFinding, type DataCount } from '@instar/formats'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
 import {

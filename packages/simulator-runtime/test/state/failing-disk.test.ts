@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { InstarError } from '@instar/core'
+import type { InstarError } from '@instar/formats'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { BinaryLevelDatabase } from '@instar/disk/level'
 import { openStateDatabase } from '../../src/state/database.js'

@@ -1,6 +1,6 @@
 // Measures one fleet for `measureFleetWithSlowClocks`.
 
-import { messageOf } from '@instar/core'
+import { messageOf } from '@instar/formats'
 import { measureFleet, type FleetBenchmarkInit } from '../fleet.js'
 import type { FleetProcessMessage } from '../slow-clocks.js'
 

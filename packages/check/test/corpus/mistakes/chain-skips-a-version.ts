@@ -1,4 +1,4 @@
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import { defineUpgrade } from '@instar/simulator-runtime'
 import { correctCountedSets } from '../bases/counted-sets.js'
 import { intSet } from '../bases/sets.js'

@@ -1,6 +1,16 @@
-import { type ClassUpgrade, listUpgradeBundles } from '../../descriptor/descriptor.js'
-import { listSchedulingFunctions, type Schedule } from '../../descriptor/schedule.js'
-import { computeBackoffMs } from '../../config.js'
+import {
+  classesAtVersion,
+  type ClassUpgrade,
+  computeBackoffMs,
+  embedReasonInSentence,
+  findSupersedingVersion,
+  hasChannels,
+  listReleasedChannels,
+  listSchedulingFunctions,
+  listUpgradeBundles,
+  newestVersionInChannel,
+  type Schedule
+} from '@instar/formats'
 import { isOffline } from '../../gates/schedule-gate.js'
 import { currentAndPendingUpgrades, listRequiredBundles } from '../../hosting/programs.js'
 import { listNeededInstarBundles } from '../../hosting/instar-releases.js'
@@ -9,15 +19,7 @@ import type { BundleDownloadState, PeerState } from '../../state/state.js'
 import { allocateEffectId, initialRetryState, type StepContext, wakeAtMonotonicTime } from '../../state/step-context.js'
 import { findMemberFurthestBehind } from '../../roster/entry.js'
 import { findHaltOrFork } from '../../state/stop.js'
-import {
-  classesAtVersion,
-  findSupersedingVersion,
-  hasChannels,
-  listReleasedChannels,
-  newestVersionInChannel
-} from '../../version-log/version-log.js'
 import type { Now } from '../../now.js'
-import { embedReasonInSentence } from '../../reason.js'
 import type { Wait } from '../../state/wait.js'
 
 /** Fetches a bundle if it is missing, and retries after failures. */

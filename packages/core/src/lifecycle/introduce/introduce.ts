@@ -1,11 +1,32 @@
-import { serviceTraitsOf } from '../../service-traits.js'
-import { upgradeSharesState, type ClassUpgrade } from '../../descriptor/descriptor.js'
-import { formatDuration } from '../../format.js'
-import type { HostPlan } from '../../host-plan/host-plan.js'
+import {
+  buildIntroductionWaveOrder,
+  classAtVersion,
+  type ClassUpgrade,
+  comparePhases,
+  computeBackoffMs,
+  defaultWaveOrder,
+  embedReasonInSentence,
+  findClassUpgrade,
+  findReasonToWaitForWave,
+  formatDuration,
+  hasWaves,
+  type HostPlan,
+  isFailurePhase,
+  isIntroducedInWaves,
+  isStoppedPhase,
+  isSwitchingPhase,
+  isUpgradeFailurePermanent,
+  type Phase,
+  type RemotePeerAttributes,
+  serviceTraitsOf,
+  toWavePeer,
+  unreadyPeerGraceMs,
+  upgradeSharesState,
+  type WaveStatus,
+  type WaveWaitReason
+} from '@instar/formats'
 import { findCodeGateWait } from '../../gates/all-gates.js'
-import { classAtVersion, findClassUpgrade } from '../../version-log/version-log.js'
 import { ensureClassBundles, ensureScheduleBundles, findDownloadWait } from './bundles.js'
-import { computeBackoffMs, isUpgradeFailurePermanent } from '../../config.js'
 import {
   buildHostPlan,
   buildReverseTransformPlan,
@@ -22,7 +43,6 @@ import {
   maybeReloadSimulation
 } from '../../hosting/probation.js'
 import type { LoadOutcome } from '../../state/input.js'
-import { comparePhases, isFailurePhase, isStoppedPhase, isSwitchingPhase, type Phase } from '../../phase.js'
 import { maybeMeasureMachineResources, recheckResourceShortage, requireResources } from './preflight.js'
 import { createHostDownWait, mustUpgradeDirectly } from '../../hosting/supervise.js'
 import { recentCrashes } from '../../health/crashes.js'
@@ -41,22 +61,10 @@ import {
   wakeAtWallClockTime,
   type StepContext
 } from '../../state/step-context.js'
-import { embedReasonInSentence } from '../../reason.js'
 import { isOffUpgradePath } from '../../state/upgrade-path.js'
 import { listMatchingPeers } from '../../gates/peer-queries.js'
 import { effectiveDeadlineMs } from '../../gates/schedule-gate.js'
-import {
-  buildIntroductionWaveOrder,
-  defaultWaveOrder,
-  findReasonToWaitForWave,
-  hasWaves,
-  isIntroducedInWaves,
-  toWavePeer,
-  unreadyPeerGraceMs,
-  type WaveStatus
-} from '../../gates/waves.js'
 import { findAnnouncedPhase, isReachable, isServingVersion } from '../../roster/entry.js'
-import type { RemotePeerAttributes, WaveWaitReason } from '../../state/schedule-inputs.js'
 import { buildLocalPeerAttributes, scheduleThrottleMs } from '../schedule/schedule-inputs.js'
 import { buildSchedulePeerInputs, recordAwaitedPeers, totalWaitedMs } from '../schedule/schedule-peers.js'
 import type { Now } from '../../now.js'

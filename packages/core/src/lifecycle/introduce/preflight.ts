@@ -1,10 +1,17 @@
-import { serviceTraitsOf } from '../../service-traits.js'
-import { type ClassUpgrade, satisfiesNodeRequirement, type SystemRequirements } from '../../descriptor/descriptor.js'
-import { formatDuration, formatSize } from '../../format.js'
-import { type HostPlan, listPlanModules } from '../../host-plan/host-plan.js'
-import { findClassUpgrade } from '../../version-log/version-log.js'
+import {
+  type ClassUpgrade,
+  computeBackoffMs,
+  findClassUpgrade,
+  formatDuration,
+  formatSize,
+  type HostPlan,
+  listPlanModules,
+  publicTextOf,
+  satisfiesNodeRequirement,
+  serviceTraitsOf,
+  type SystemRequirements
+} from '@instar/formats'
 import { ensureBundle, isDownloadStalled, selectMissingBundles } from './bundles.js'
-import { computeBackoffMs } from '../../config.js'
 import { buildHostPlan, listPlanBundles } from '../../hosting/goal.js'
 import { findUnrunnableWait } from '../../hosting/programs.js'
 import { rollbackTargetOf } from '../../state/history.js'
@@ -13,7 +20,6 @@ import { findFullRehearsalSummary } from './rehearse-state.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { allocateEffectId, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
 import type { Now } from '../../now.js'
-import { publicTextOf } from '../../reason.js'
 import type { Wait } from '../../state/wait.js'
 import { type Precondition, pursuePreconditions } from '../preconditions.js'
 

@@ -1,14 +1,30 @@
-import { serviceTraitsOf } from '../../service-traits.js'
+import {
+  classAtVersion,
+  classifyCollectionChange,
+  type ClassUpgrade,
+  computeBackoffMs,
+  createFailureReason,
+  type DataCountRequest,
+  embedReasonInSentence,
+  findClassUpgrade,
+  formatCount,
+  formatDuration,
+  fullTextOf,
+  type HostPlan,
+  isSwitchingPhase,
+  isUpgradeFailurePermanent,
+  omitUndefined,
+  publicTextOf,
+  type ReasonOrText,
+  resolveHealthPolicy,
+  serviceTraitsOf,
+  type SwitchStage
+} from '@instar/formats'
 import { findCodeGateWait } from '../../gates/all-gates.js'
 import { findBusyProgramWait } from '../../gates/schedule-gate.js'
 import { ensureProgramSettled, findSettledCheckWait } from '../../gates/settled-check.js'
 import { findTrustWait } from '../../gates/trust-gate.js'
-import { formatCount, formatDuration } from '../../format.js'
-import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
 import { listVersionsSupersededBy } from '../../state/upgrade-path.js'
-import { classifyCollectionChange } from '../../version-log/collections.js'
-import { classAtVersion, findClassUpgrade } from '../../version-log/version-log.js'
-import { computeBackoffMs, isUpgradeFailurePermanent } from '../../config.js'
 import {
   buildHostPlan,
   buildReverseTransformPlan,
@@ -31,23 +47,11 @@ import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '.
 import { findReasonToStopVersion } from '../../state/stop.js'
 import { classifyHostWait, isInRestartLoop } from '../../hosting/supervise.js'
 import { allocateEffectId, setPhase, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
-import { omitUndefined } from '../../primitives/defined.js'
-import type { ClassUpgrade } from '../../descriptor/descriptor.js'
-import type { DataCountRequest } from '../../health/data-count.js'
-import { resolveHealthPolicy } from '../../health/policy.js'
-import { isSwitchingPhase } from '../../phase.js'
 import type { InconclusiveRehearsalKind } from '../../health/inconclusive.js'
 import { classifyDownloadWait, ensureClassBundles, selectMissingBundles } from './bundles.js'
 import { hasRehearsalFoundRegression } from '../../hosting/monitored-version.js'
 import { buildDataCountRequest, mergeTestResults, recordRehearsalResult } from '../../state/rehearsal-findings.js'
 import { buildSampleReplayRequest, findReasonToSkipReplay, type SampleReplayRequest } from '../../state/replays.js'
-import {
-  createFailureReason,
-  embedReasonInSentence,
-  fullTextOf,
-  publicTextOf,
-  type ReasonOrText
-} from '../../reason.js'
 import { createSkipReason, skipsEarlierVersion } from '../../state/skips.js'
 import { findInconclusiveWait } from '../../problems/command-blockers.js'
 import { isReadyToUpgrade } from '../../problems/problems.js'

@@ -1,8 +1,16 @@
 // Stores and restores the progress of updates of Instar.
 
-import { chainIdPrefixOf } from '../../version-log/version-log.js'
-import { isFailurePhase, isSwitchingOrOnTrial, type Phase } from '../../phase.js'
-import { omitUndefined } from '../../primitives/defined.js'
+import {
+  chainIdPrefixOf,
+  fromStoredReason,
+  fullTextOf,
+  isFailurePhase,
+  isSwitchingOrOnTrial,
+  omitUndefined,
+  type Phase,
+  type Reason,
+  toStoredReason
+} from '@instar/formats'
 import type { JournalEntry } from '../../state/journal-entries.js'
 import { isVersionOnHold } from '../../state/stop.js'
 import { approvalCommands, type InstarUpdateProgress, type PeerState, type VersionProgress } from '../../state/state.js'
@@ -14,7 +22,6 @@ import {
   wakeAtMonotonicTime
 } from '../../state/step-context.js'
 import type { InstarUpdateTask, LauncherReport } from '../../state/update.js'
-import { fromStoredReason, fullTextOf, type Reason, toStoredReason } from '../../reason.js'
 import { buildAnnouncementFieldsAboutResume } from '../../gates/peer-queries.js'
 import { isSwitchBlockedLocally } from '../../gates/schedule-gate.js'
 import { isUpgradeUnfinished } from '../../hosting/availability.js'

@@ -1,32 +1,39 @@
+import {
+  chainIdPrefixOf,
+  channelOf,
+  classAtVersion,
+  classesAtVersion,
+  type ClassLineage,
+  type ClassUpgrade,
+  findClassLineage,
+  findLastReleaseWithMigrationStep,
+  formatDuration,
+  hasChannels,
+  isExtension,
+  isVersionInChannel,
+  listBaselineMigrationSteps,
+  listMissingMigrations,
+  listReleasedChannels,
+  listUnappliedMigrationSteps,
+  listUpgradeBundles,
+  migrationStepsAtVersion,
+  newestVersionInChannel,
+  type OldStateBackup,
+  shortenPeerId,
+  sourceVersionOf,
+  stableChannel,
+  versionEntryOf,
+  type VersionLog
+} from '@instar/formats'
 import type { Now } from '../../now.js'
 import { hasJoined, type PeerState } from '../../state/state.js'
 import { allocateEffectId, createVersionProgress, setPhase, type StepContext } from '../../state/step-context.js'
-import { isExtension, listUpgradeBundles, type ClassUpgrade } from '../../descriptor/descriptor.js'
-import { sourceVersionOf } from '../../descriptor/source-versions.js'
 import { listNeededInstarBundles } from '../../hosting/instar-releases.js'
-import { formatDuration, shortenPeerId } from '../../format.js'
 import { findMemberFurthestBehind, hasService, listAdmittedPeers } from '../../roster/entry.js'
-import {
-  chainIdPrefixOf,
-  classAtVersion,
-  classesAtVersion,
-  findClassLineage,
-  hasChannels,
-  listReleasedChannels,
-  newestVersionInChannel,
-  versionEntryOf,
-  type ClassLineage,
-  type VersionLog
-} from '../../version-log/version-log.js'
 import { listPlanBundles } from '../../hosting/goal.js'
 import { lowestRunnableVersion, refreshPeerLineage, rollbackTargetOf } from '../../state/history.js'
 import { runsStandalone } from '../join.js'
-import { channelOf, isVersionInChannel, listMissingMigrations } from '../../version-log/channels.js'
 import { followedChannel, isVersionOfOtherChannel } from '../../state/upgrade-path.js'
-import { stableChannel } from '../../descriptor/channel-name.js'
-import { listBaselineMigrationSteps, listUnappliedMigrationSteps } from '../../descriptor/migration-steps.js'
-import { findLastReleaseWithMigrationStep, migrationStepsAtVersion } from '../../version-log/migration-steps.js'
-import type { OldStateBackup } from '../../state/host-state.js'
 import { effectivePolicy, setHoldOnAllVersions } from '../../state/policy.js'
 
 /** The bundles and states that a clean-up would keep now. */

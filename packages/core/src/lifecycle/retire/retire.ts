@@ -1,19 +1,27 @@
-import { invariant } from '../../errors.js'
-import type { ClassUpgrade } from '../../descriptor/descriptor.js'
-import { adjustDeadlineForThisPeerMs } from '../../gates/schedule-gate.js'
-import { findTrustWait } from '../../gates/trust-gate.js'
-import { formatShortPeerIds, type Wait } from '../../state/wait.js'
-import { hasService, type RosterEntry } from '../../roster/entry.js'
-import { listMatchingPeers } from '../../gates/peer-queries.js'
-import type { Sequence } from '../../roster/sorted-list.js'
-import { doesClassCallContract, findContractIdAtVersion } from '../../version-log/contract-ids.js'
 import {
   chainIdPrefixOf,
+  channelOf,
   classAtVersion,
+  type ClassLineage,
+  type ClassUpgrade,
+  doesClassCallContract,
   findClassUpgrade,
+  findContractIdAtVersion,
+  formatCount,
+  formatDuration,
+  formatShortPeerIds,
+  invariant,
   listUpgradePathToVersion,
-  type ClassLineage
-} from '../../version-log/version-log.js'
+  omitUndefined,
+  publicTextOf,
+  type Reason,
+  type Sequence
+} from '@instar/formats'
+import { adjustDeadlineForThisPeerMs } from '../../gates/schedule-gate.js'
+import { findTrustWait } from '../../gates/trust-gate.js'
+import type { Wait } from '../../state/wait.js'
+import { hasService, type RosterEntry } from '../../roster/entry.js'
+import { listMatchingPeers } from '../../gates/peer-queries.js'
 import type { Now } from '../../now.js'
 import { lowestRunnableVersion, wasVersionSkipped } from '../../state/history.js'
 import type { PeerState, VersionIdleState } from '../../state/state.js'
@@ -24,11 +32,7 @@ import {
   wakeAtWallClockTime,
   type StepContext
 } from '../../state/step-context.js'
-import { omitUndefined } from '../../primitives/defined.js'
-import { formatCount, formatDuration } from '../../format.js'
-import { publicTextOf, type Reason } from '../../reason.js'
 import { isVersionOfOtherChannel, isVersionSkippedByThisPeer } from '../../state/upgrade-path.js'
-import { channelOf } from '../../version-log/channels.js'
 import type { AdmittedPeerSnapshot } from '../../roster/roster-queries.js'
 import { findFaultThatRetiredVersion, findSimulationFault } from '../../hosting/past-failures.js'
 import type { JournalEntry, SimulationFault } from '../../state/journal-entries.js'

@@ -1,14 +1,15 @@
-import type { Announcement } from '../../announcement/announcement.js'
 import {
-  peerIdsPerRowMax,
-  rollOutPositionBuckets,
+  type Announcement,
+  countMatchingPrefix,
   type PeerCountRow,
-  type RemotePeerAttributes
-} from '../../state/schedule-inputs.js'
+  peerIdsPerRowMax,
+  type Phase,
+  type RemotePeerAttributes,
+  rollOutPositionBuckets,
+  type SortedList
+} from '@instar/formats'
 import type { AdmittedPeerSnapshot } from '../../roster/roster-queries.js'
 import { findAnnouncedPhase, listPermittedGroups } from '../../roster/entry.js'
-import { countMatchingPrefix, type SortedList } from '../../roster/sorted-list.js'
-import type { Phase } from '../../phase.js'
 
 // A schedule sees peers with identical attributes as one row with a count. This file builds these rows, and caches them.
 

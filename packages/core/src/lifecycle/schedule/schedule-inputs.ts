@@ -1,8 +1,12 @@
-import { omitUndefined } from '../../primitives/defined.js'
-import { computeRollOutPosition } from '../../roster/roll-out-position.js'
-import type { LocalPeerAttributes, ScheduleInputs } from '../../state/schedule-inputs.js'
-import { hasWaves, unreadyPeerGraceMs } from '../../gates/waves.js'
-import { versionEntryOf } from '../../version-log/version-log.js'
+import {
+  computeRollOutPosition,
+  hasWaves,
+  type LocalPeerAttributes,
+  omitUndefined,
+  type ScheduleInputs,
+  unreadyPeerGraceMs,
+  versionEntryOf
+} from '@instar/formats'
 import type { Now } from '../../now.js'
 import { effectivePolicy } from '../../state/policy.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../../state/state.js'

@@ -1,7 +1,17 @@
-import { findPeerWhoseFailurePausesRollOut } from '../../announcement/announcement.js'
-import { omitUndefined } from '../../primitives/defined.js'
-import { isEarlierInRollOut } from '../../roster/roll-out-position.js'
-import type { LocalPeerAttributes, RemotePeerAttributes, ScheduleInputs } from '../../state/schedule-inputs.js'
+import {
+  countMatchingPrefix,
+  findPeerWhoseFailurePausesRollOut,
+  isEarlierInRollOut,
+  isFailurePhase,
+  isSwitchingOrOnTrial,
+  type LocalPeerAttributes,
+  omitUndefined,
+  type Phase,
+  type RemotePeerAttributes,
+  type ScheduleInputs,
+  type SortedList,
+  versionEntryOf
+} from '@instar/formats'
 import {
   createFailureClassifier,
   listInconclusivePeersInOwnClass,
@@ -14,10 +24,7 @@ import {
   type RosterQuery
 } from '../../roster/roster-queries.js'
 import { findAnnouncedPhase, listPermittedGroups } from '../../roster/entry.js'
-import { countMatchingPrefix, type SortedList } from '../../roster/sorted-list.js'
-import { versionEntryOf } from '../../version-log/version-log.js'
 import type { Now } from '../../now.js'
-import { isFailurePhase, isSwitchingOrOnTrial, type Phase } from '../../phase.js'
 import type { PeerState, PeerWaitTimes, VersionProgress } from '../../state/state.js'
 import {
   buildPeerCounts,

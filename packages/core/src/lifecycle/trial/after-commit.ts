@@ -1,3 +1,4 @@
+import { findClassUpgrade } from '@instar/formats'
 import { describeInconclusiveTrial } from '../../health/inconclusive.js'
 import {
   evaluateErrorRates,
@@ -8,7 +9,6 @@ import {
 import { findPostCommitMonitoring } from '../../hosting/monitored-version.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
 import type { StepContext } from '../../state/step-context.js'
-import { findClassUpgrade } from '../../version-log/version-log.js'
 import { appendTrialEntry, applyAfterCommitVerdict, toCompactTrialEntry } from './trial-journal.js'
 import { isCheckWaivedByOperator } from '../../state/state.js'
 

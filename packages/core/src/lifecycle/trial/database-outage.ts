@@ -7,7 +7,7 @@
 // the program stopped, to detect a program that overloads its own database. A trial restarts only once for an outage, because a bad release
 // can also crash its database repeatedly.
 
-import { classAtVersion } from '../../version-log/version-log.js'
+import { classAtVersion } from '@instar/formats'
 import { resetCrashCounts } from '../../hosting/supervise.js'
 import type { DatabaseCheckOutcome } from '../../state/input.js'
 import { allocateEffectId, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'

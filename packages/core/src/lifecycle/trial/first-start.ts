@@ -16,12 +16,15 @@
 // The program's supervisor reports how a first start ends. After a restart of the peer, a first start that was still running counts as
 // interrupted.
 
-import { hasContainers } from '../../descriptor/container.js'
-import { hasCustomReadinessCheck, listProgramProcesses } from '../../descriptor/program.js'
-import type { Reason } from '../../reason.js'
+import {
+  findClassUpgrade,
+  hasContainers,
+  hasCustomReadinessCheck,
+  listProgramProcesses,
+  type Reason
+} from '@instar/formats'
 import type { VersionProgress } from '../../state/state.js'
 import type { StepContext } from '../../state/step-context.js'
-import { findClassUpgrade } from '../../version-log/version-log.js'
 import { appendTrialEntry, toFirstStartJournalFields } from './trial-journal.js'
 
 /** The reason that is shown while a commit, a backup or a restart must wait, because a newly upgraded program may still be migrating its data. */

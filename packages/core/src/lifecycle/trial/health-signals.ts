@@ -1,12 +1,12 @@
 // Records the health signals of a trial: calls, responses, crashes and unreadable data (§15).
 
+import { type FailedCall, fullTextOf, type Reason } from '@instar/formats'
 import {
   emptyCallStats,
   hasElevatedErrorRate,
   wasPreviousVersionInCrashLoop,
   type CallHealthSignals,
   type CallReport,
-  type FailedCall,
   type TrialMonitor
 } from '../../health/evaluate-health.js'
 import type { CoreEvent } from '../../state/input.js'
@@ -16,7 +16,6 @@ import { resolveTrialHealthPolicy } from '../../state/policy.js'
 import type { StepContext } from '../../state/step-context.js'
 import { findMonitoredVersion } from '../../hosting/monitored-version.js'
 import { evaluateHealthAfterCommit } from './after-commit.js'
-import { fullTextOf, type Reason } from '../../reason.js'
 import { evaluateFailingRoutes, evaluateResponseStats, type InconclusiveTrial } from '../../health/inconclusive.js'
 
 /** Records that the version on trial has written data that the previous version cannot read (§8). */

@@ -1,5 +1,4 @@
-import { classAtVersion } from '../../version-log/version-log.js'
-import { readyProbeMethod } from '../../health/policy.js'
+import { classAtVersion, readyProbeMethod } from '@instar/formats'
 import { nextUpgradeVersion } from '../../hosting/goal.js'
 import { isProbeConclusive, type ProbeOutcome, recordProbeOutcome } from '../../health/evaluate-health.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'

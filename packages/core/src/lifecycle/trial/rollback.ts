@@ -1,18 +1,25 @@
 // Rolls back a version on trial, and decides whether the peer may do that by itself (§8).
 
-import { upgradeSharesState, type ClassUpgrade } from '../../descriptor/descriptor.js'
-import { stripFullStop } from '../../format.js'
-import { chainIdPrefixOf, findClassUpgrade } from '../../version-log/version-log.js'
+import {
+  chainIdPrefixOf,
+  type ClassUpgrade,
+  findClassUpgrade,
+  fullTextOf,
+  isSwitchingPhase,
+  publicTextOf,
+  type Reason,
+  type ReasonOrText,
+  stripFullStop,
+  upgradeSharesState
+} from '@instar/formats'
 import type { TrialMonitor } from '../../health/evaluate-health.js'
 import { effectiveRollbackMode, hasAbandonedRollback } from '../../hosting/goal.js'
 import { resetCrashCounts } from '../../hosting/supervise.js'
-import { isSwitchingPhase } from '../../phase.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { findReasonToStopVersion } from '../../state/stop.js'
 import { appendTrialEntry, toCompactTrialEntry } from './trial-journal.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
 import { setPhase, type StepContext } from '../../state/step-context.js'
-import { fullTextOf, publicTextOf, type Reason, type ReasonOrText } from '../../reason.js'
 import { recordFirstStartState } from './first-start.js'
 import { setUpdatePhase } from '../progress/update-progress.js'
 import { autoRollbackCutoffWhileInconclusiveMs } from '../../health/inconclusive.js'

@@ -1,13 +1,19 @@
-import { resolveHealthPolicy } from '../../health/policy.js'
+import {
+  chainIdPrefixOf,
+  createFailureReason,
+  findClassUpgrade,
+  fromStoredReason,
+  fullTextOf,
+  omitUndefined,
+  resolveHealthPolicy,
+  toStoredReason
+} from '@instar/formats'
 import type { JournalEntry } from '../../state/journal-entries.js'
-import { chainIdPrefixOf, findClassUpgrade } from '../../version-log/version-log.js'
 import { createTrialMonitor, type CallHealthSignals, type TrialMonitor } from '../../health/evaluate-health.js'
 import type { Now } from '../../now.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../../state/state.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
 import { wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
-import { omitUndefined } from '../../primitives/defined.js'
-import { createFailureReason, fromStoredReason, fullTextOf, toStoredReason } from '../../reason.js'
 
 // The journal stores when a trial began, its baseline, its crashes and all decisions (§11). It does not store the calls and probes during
 // the trial, so these are counted from zero after a restart.

@@ -1,4 +1,4 @@
-import { findClassUpgrade } from '../../version-log/version-log.js'
+import { findClassUpgrade, fullTextOf, omitUndefined } from '@instar/formats'
 import {
   errorPercentOf,
   wasPreviousVersionInCrashLoop,
@@ -8,8 +8,6 @@ import {
 } from '../../health/evaluate-health.js'
 import { isCheckWaivedByOperator, type PeerState } from '../../state/state.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
-import { omitUndefined } from '../../primitives/defined.js'
-import { fullTextOf } from '../../reason.js'
 
 /** The state of a trial, as the status shows it to operators (R18). */
 export interface TrialReport {

@@ -1,12 +1,22 @@
 // Decides whether a version on trial commits, fails or keeps waiting (§15).
 
-import { formatHintToRaiseTimeout } from '../../time-limits.js'
-import { formatDuration, stripFullStop } from '../../format.js'
+import {
+  embedReasonInSentence,
+  findClassUpgrade,
+  formatDuration,
+  formatHintToRaiseTimeout,
+  fullTextOf,
+  omitUndefined,
+  publicTextOf,
+  type Reason,
+  reasonCodeOf,
+  serviceTraitsOf,
+  stripFullStop,
+  toStoredReason
+} from '@instar/formats'
 import type { Now } from '../../now.js'
-import { serviceTraitsOf } from '../../service-traits.js'
 import { findHealthWait } from '../../gates/health-gate.js'
 import { findTrustWait } from '../../gates/trust-gate.js'
-import { findClassUpgrade } from '../../version-log/version-log.js'
 import {
   evaluateHealth,
   findTrialCommitBlocker,
@@ -20,17 +30,8 @@ import { findHeldVersionOnPath, findOperatorRestriction } from '../../state/stop
 import { appendTrialEntry, maybePersistTrialDuration, toCallStatsJournalFields } from './trial-journal.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
 import { setPhase, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
-import { omitUndefined } from '../../primitives/defined.js'
 import { findFailureAfterCommit, findInconclusiveReason } from '../../hosting/monitored-version.js'
 import { restartMonitoringAfterCommit, startMonitoringAfterCommit, stopMonitoringAfterCommit } from './after-commit.js'
-import {
-  embedReasonInSentence,
-  fullTextOf,
-  publicTextOf,
-  reasonCodeOf,
-  toStoredReason,
-  type Reason
-} from '../../reason.js'
 import { findRollOutSettings, resolveHealthPolicyForVersionOrUpdate } from '../../state/roll-out-settings.js'
 import { describeFirstStartInterruptions, firstStartWaitReason, recordFirstStartState } from './first-start.js'
 import { findApprovalBlocker, findInconclusiveWait } from '../../problems/command-blockers.js'

@@ -10,7 +10,19 @@
 // skips its version number. The service, in turn, never waits for an update that has failed. An update counts as committed once the peer
 // runs that release of Instar or a newer one.
 
-import { computeBackoffMs } from '../../config.js'
+import {
+  classesAtVersion,
+  computeBackoffMs,
+  createFailureReason,
+  embedReasonInSentence,
+  findInstarUpdate,
+  formatDuration,
+  formatHintToRaiseTimeout,
+  isFailurePhase,
+  isSwitchingPhase,
+  omitUndefined,
+  type Reason
+} from '@instar/formats'
 import { listMatchingPeers } from '../../gates/peer-queries.js'
 import {
   findGroupLimitWaitForInstarUpdate,
@@ -22,20 +34,15 @@ import { crashLoopThreshold, recentCrashes } from '../../health/crashes.js'
 import { createTrialMonitor, emptyCallStats, type TrialMonitor } from '../../health/evaluate-health.js'
 import { findUpdateStop, listPendingUpdates } from '../../hosting/instar-releases.js'
 import { isUpdatingInstar, isUpgradeUnfinished } from '../../hosting/availability.js'
-import { isFailurePhase, isSwitchingPhase } from '../../phase.js'
 import type { Wait } from '../../state/wait.js'
 import type { CoreEvent, LoadOutcome } from '../../state/input.js'
 import { findReasonToStopInstarUpdate, isVersionOnHold } from '../../state/stop.js'
 import type { InstarUpdateProgress, PeerState, VersionProgress } from '../../state/state.js'
 import { type StepContext, wakeAtMonotonicTime } from '../../state/step-context.js'
-import { classesAtVersion, findInstarUpdate } from '../../version-log/version-log.js'
-import { formatDuration } from '../../format.js'
 import { ensureBundle, findDownloadWait } from '../introduce/bundles.js'
 import { findHostSwitchWait, maybeEvaluateSchedule } from '../upgrade/upgrade.js'
 import { ensureUpdateProgress, maybeStartUpdateTask, setUpdatePhase } from '../progress/update-progress.js'
-import { createFailureReason, embedReasonInSentence, type Reason } from '../../reason.js'
 import { ensureProgramSettled, findSettledCheckWait } from '../../gates/settled-check.js'
-import { formatHintToRaiseTimeout } from '../../time-limits.js'
 import { findUpgradeGateWait } from '../../gates/all-gates.js'
 import { findHealthWait } from '../../gates/health-gate.js'
 import { scheduleOf } from '../../gates/schedule-gate.js'
@@ -44,7 +51,6 @@ import { accumulateRollOutPauseTime } from '../schedule/schedule-inputs.js'
 import { findProbeBaselineWait } from '../trial/probe.js'
 import { recordTrialCallStats } from '../trial/health-signals.js'
 import { evaluateTrial, findCommitWait } from '../trial/trial.js'
-import { omitUndefined } from '../../primitives/defined.js'
 import { hasService } from '../../roster/entry.js'
 import type { Now } from '../../now.js'
 import {

@@ -1,6 +1,18 @@
-import { serviceTraitsOf } from '../../service-traits.js'
-import { canSkipUpgradeWhileCatchingUp, isExtension, type ClassUpgrade } from '../../descriptor/descriptor.js'
-import { formatDuration } from '../../format.js'
+import {
+  canSkipUpgradeWhileCatchingUp,
+  chainIdPrefixOf,
+  classifyCollectionChange,
+  type ClassUpgrade,
+  comparePhases,
+  findClassUpgrade,
+  formatDuration,
+  isExtension,
+  isFailurePhase,
+  isStoppedPhase,
+  isSwitchingPhase,
+  previousVersionOnUpgradePath,
+  serviceTraitsOf
+} from '@instar/formats'
 import { isBriefWait, toWaitOfOtherStep, type Wait } from '../../state/wait.js'
 import { findCodeGateWait } from '../../gates/all-gates.js'
 import {
@@ -10,14 +22,11 @@ import {
   mayBypassStrategy
 } from '../../gates/schedule-gate.js'
 import { countAdmittedPeersInOwnClass, isPeerInSameRollOut, listMatchingPeers } from '../../gates/peer-queries.js'
-import { classifyCollectionChange } from '../../version-log/collections.js'
-import { chainIdPrefixOf, findClassUpgrade, previousVersionOnUpgradePath } from '../../version-log/version-log.js'
 import { findUnavailableBundle, listRequiredBundles } from '../../hosting/programs.js'
 import { classifyDownloadWait, ensureClassBundles, selectMissingBundles } from '../introduce/bundles.js'
 import { buildHostPlan, hostGoalForVersion, needsGoneBundle, needsRoundTripTest } from '../../hosting/goal.js'
 import type { Now } from '../../now.js'
 import { findMachineWait, runPreflightCheck } from '../introduce/preflight.js'
-import { comparePhases, isFailurePhase, isStoppedPhase, isSwitchingPhase } from '../../phase.js'
 import { announcementWaitMs, awaitAnnouncements, lacksFreshAnnouncements, runsStandalone } from '../join.js'
 import type { MultiVersionUpgrade, PeerState, VersionProgress } from '../../state/state.js'
 import {

@@ -1,11 +1,12 @@
-import { omitUndefined } from '../../primitives/defined.js'
 import {
   chainIdPrefixOf,
+  type ClassLineage,
   findClassUpgrade,
+  isIntroducingOrAwaitingUpgrade,
   listUpgradePathToVersion,
-  type ClassLineage
-} from '../../version-log/version-log.js'
-import { isIntroducingOrAwaitingUpgrade } from '../../phase.js'
+  omitUndefined,
+  type Reason
+} from '@instar/formats'
 import {
   cancelRehearsalAndSchedule,
   refreshPeerLineage,
@@ -22,7 +23,6 @@ import { beginRollback, findRollbackMode, operatorRollbackReason } from '../tria
 import { findHeldVersionOnPath } from '../../state/stop.js'
 import { beginTrial } from '../trial/trial-journal.js'
 import { createVersionProgress, progressOf, setPhase, type StepContext } from '../../state/step-context.js'
-import type { Reason } from '../../reason.js'
 import { isCheckWaivedByOperator } from '../../state/state.js'
 
 // These functions change the running version after an upgrade or after a rollback. They run when a host switch finishes, when a restart

@@ -1,20 +1,30 @@
-import { serviceTraitsOf } from '../../service-traits.js'
-import { formatDuration } from '../../format.js'
-import { isSameJson } from '../../codec/json.js'
-import { omitUndefined } from '../../primitives/defined.js'
-import { seemsToUseNoPort } from '../../descriptor/program.js'
+import {
+  classAtVersion,
+  computeBackoffMs,
+  createFailureReason,
+  embedReasonInSentence,
+  findClassUpgrade,
+  formatDuration,
+  fullTextOf,
+  type HostPlan,
+  isSameJson,
+  isStoppedPhase,
+  isSwitchingPhase,
+  isUpgradeFailurePermanent,
+  omitUndefined,
+  type Phase,
+  seemsToUseNoPort,
+  serviceTraitsOf,
+  type SwitchStage
+} from '@instar/formats'
 import { findCodeGateWait } from '../../gates/all-gates.js'
 import { requestSlot } from '../../gates/limit-gate.js'
 import { planSwitchPreconditions, recordSettledCheck } from '../../gates/settled-check.js'
-import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
-import { classAtVersion, findClassUpgrade } from '../../version-log/version-log.js'
 import { ensureBundle } from '../introduce/bundles.js'
-import { computeBackoffMs, isUpgradeFailurePermanent } from '../../config.js'
 import { isTwinBeingBuilt } from '../introduce/introduce.js'
 import { buildHostPlan, isSameHostPlan, listPlanBundles } from '../../hosting/goal.js'
 import { failIntroduction } from '../../hosting/probation.js'
 import type { CoreEvent, SwitchOutcome } from '../../state/input.js'
-import { isStoppedPhase, isSwitchingPhase, type Phase } from '../../phase.js'
 import { recordRollback, recordUpgradeTo } from './record-upgrade.js'
 import { findHeldVersionOnPath, findReasonToStopVersion } from '../../state/stop.js'
 import { needsUnrunnableVersion } from '../../hosting/programs.js'
@@ -46,7 +56,6 @@ import {
   isMultiVersionUpgradeStopped
 } from './multi-version-upgrade.js'
 import { detectRehearsalFalseAlarm } from '../introduce/rehearse-state.js'
-import { createFailureReason, embedReasonInSentence, fullTextOf } from '../../reason.js'
 import type { Wait } from '../../state/wait.js'
 
 /**

@@ -1,5 +1,13 @@
-import { formatDuration } from '../../format.js'
-import { listSchedulingFunctions, type Schedule } from '../../descriptor/schedule.js'
+import {
+  computeBackoffMs,
+  embedReasonInSentence,
+  formatDuration,
+  hasWaves,
+  listSchedulingFunctions,
+  type ReasonOrText,
+  type Schedule,
+  type ScheduleDecision
+} from '@instar/formats'
 import {
   effectiveDeadlineMs,
   evaluationWait,
@@ -8,13 +16,10 @@ import {
   scheduleOf
 } from '../../gates/schedule-gate.js'
 import { findUpgradeGateWait } from '../../gates/all-gates.js'
-import { hasWaves } from '../../gates/waves.js'
 import { findSlotWait, requestSlot } from '../../gates/limit-gate.js'
 import { ensureProgramSettled, findSettledCheckWait } from '../../gates/settled-check.js'
 import { type Wait } from '../../state/wait.js'
-import type { ScheduleDecision } from '../../state/schedule-inputs.js'
 import { listVersionsSupersededBy } from '../../state/upgrade-path.js'
-import { computeBackoffMs } from '../../config.js'
 import { awaitAnnouncements } from '../join.js'
 import { nextUpgradeVersion } from '../../hosting/goal.js'
 import type { ScheduleOutcome } from '../../state/input.js'
@@ -37,7 +42,6 @@ import {
 } from '../../state/step-context.js'
 import { buildScheduleInputs, scheduleThrottleMs } from '../schedule/schedule-inputs.js'
 import { recordAwaitedPeers } from '../schedule/schedule-peers.js'
-import { embedReasonInSentence, type ReasonOrText } from '../../reason.js'
 import { findRollOutSettings } from '../../state/roll-out-settings.js'
 import { findOperatorRestriction } from '../../state/stop.js'
 import { explainBlockByEarlierVersion } from '../../problems/command-blockers.js'

@@ -2,7 +2,7 @@
 // often the gateway or the client retries. The exception is a failure that a switch has caused: the query worked before the switch, and no
 // write has touched its data since. Each retry of such a failure counts, so that idle pages alone can fail a bad version.
 
-import { type CallError, isImplementationError, setAndEvictOldest } from '@instar/core'
+import { type CallError, isImplementationError, setAndEvictOldest } from '@instar/formats'
 import type { HostCallHeader } from '@instar/driver'
 import type { Subscriber, SubscriptionFailure } from './subscriber.js'
 

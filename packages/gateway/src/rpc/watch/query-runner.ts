@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto'
-import { addRetryHintIfImplementationError, CallError, isHttpCaller, toCallError } from '@instar/core'
+import { addRetryHintIfImplementationError, CallError, isHttpCaller, toCallError } from '@instar/formats'
 import type { HostCallHeader, ServedHostPlan } from '@instar/driver'
 import { fromResultEnvelope, toRequestEnvelope } from '@instar/host'
 import type { Cancellation } from '@instar/rpc'

@@ -1,5 +1,5 @@
 import { hash, randomUUID } from 'node:crypto'
-import { CallError, toCallerNameSeenByService } from '@instar/core'
+import { CallError, toCallerNameSeenByService } from '@instar/formats'
 import type { WatchedQueryResult } from '@instar/simulator-runtime/peer'
 import type { CallerQuota } from '../../access/quota.js'
 import type { Subscription, SubscriptionDelivery, WatchRequest, WatchResult } from './subscription.js'

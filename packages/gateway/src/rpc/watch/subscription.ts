@@ -1,4 +1,4 @@
-import type { CallError, Token } from '@instar/core'
+import type { CallError, Token } from '@instar/formats'
 import type { CallHeader } from '@instar/rpc'
 
 /**

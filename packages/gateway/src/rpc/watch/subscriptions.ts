@@ -6,7 +6,7 @@
 // the caller's identity. Before the result is delivered, subscribers whose inputs differ move to other groups. A group's query runs again
 // when the host reports that its result is stale.
 
-import { CallError, computeBackoffMs, isRetryable, omitUndefined } from '@instar/core'
+import { CallError, computeBackoffMs, isRetryable, omitUndefined } from '@instar/formats'
 import { CallerQuota } from '../../access/quota.js'
 import { QueryRunner, type QueryRunnerInit } from './query-runner.js'
 import { QueryRunQueue } from './run-queue.js'

@@ -1,4 +1,5 @@
-import { CallError, type VersionRoute } from '@instar/core'
+import type { VersionRoute } from '@instar/core'
+import { CallError } from '@instar/formats'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import { onTestFinished, vi } from 'vitest'
 import { CallStatistics } from '../../../src/rpc/call-statistics.js'

@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs'
-import { toLocalTime } from '@instar/core/for-schedules'
+import { toLocalTime } from '@instar/formats/for-schedules'
 import { EvalFlags, JSException, QuickJS, type JSValueHandle, type QuickJSOptions, type Snapshot } from 'quickjs-wasi'
 import { sandboxWrapperSource, scheduleModuleName } from './guest.js'
 
@@ -36,7 +36,7 @@ const stepsPerInterrupt = 10_000
 /** The maximum length of a result or error text. Longer texts are truncated, so that the main thread never copies megabytes. */
 const charactersMax = 100_000
 
-const libraryEntries = ['@instar/scheduler', '@instar/core/for-schedules']
+const libraryEntries = ['@instar/scheduler', '@instar/formats/for-schedules']
 
 /** Prepares the engine, and returns the function that runs a module in it. */
 export async function startQuickJs(): Promise<(run: ScheduleRun) => Promise<ScheduleRunResult>> {

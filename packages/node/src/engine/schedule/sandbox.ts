@@ -1,13 +1,8 @@
 import { once } from 'node:events'
 import { createRequire } from 'node:module'
 import { Worker } from 'node:worker_threads'
-import {
-  admittedPeersMax,
-  parseScheduleDecision,
-  toOneLine,
-  type ScheduleDecision,
-  type ScheduleInputs
-} from '@instar/core'
+import { admittedPeersMax } from '@instar/core'
+import { parseScheduleDecision, toOneLine, type ScheduleDecision, type ScheduleInputs } from '@instar/formats'
 import pLimit from 'p-limit'
 import type { ScheduleRun, ScheduleRunResult } from './quickjs.js'
 

@@ -1,4 +1,4 @@
-import { bundleChunkBytes, InstarError } from '@instar/core'
+import { bundleChunkBytes, InstarError } from '@instar/formats'
 import {
   hashBundleBytes,
   listFileChunks,

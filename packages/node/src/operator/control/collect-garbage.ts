@@ -3,17 +3,12 @@ import {
   type CoreEvent,
   effectivePolicy,
   findCleanUpBlocker,
-  formatCount,
-  formatDuration,
-  InstarError,
   listPublishedUpdates,
-  listUpgradeBundles,
   type PeerState,
   previewCleanUp,
-  type RetainedData,
-  toIsoTime,
-  unlessAborted
+  type RetainedData
 } from '@instar/core'
+import { formatCount, formatDuration, InstarError, listUpgradeBundles, toIsoTime, unlessAborted } from '@instar/formats'
 import type { DataPaths, ScratchFolderManager } from '@instar/disk'
 import type { Driver, PluggedDriver } from '@instar/driver'
 import { snapshotStoreOf } from '@instar/driver/files'

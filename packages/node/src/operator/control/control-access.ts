@@ -7,7 +7,7 @@ import {
   InstarError,
   isMoreThanOneMinorVersionAhead,
   satisfiesInstarRequirement
-} from '@instar/core'
+} from '@instar/formats'
 import { replaceFileAtomically, resolveRealPath, translateDiskErrors } from '@instar/disk'
 import { findControlSocket } from './control-socket.js'
 

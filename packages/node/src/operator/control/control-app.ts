@@ -1,6 +1,6 @@
 import type { ServerResponse } from 'node:http'
 import { finished } from 'node:stream/promises'
-import { errorCodeOf, InstarError } from '@instar/core'
+import { errorCodeOf, InstarError } from '@instar/formats'
 import { callPayloadBytesMax } from '@instar/simulator-runtime/codec'
 import { fastify, type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
 import type { Logger } from 'pino'

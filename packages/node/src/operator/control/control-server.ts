@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
-import { InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf } from '@instar/formats'
 import type { FastifyInstance } from 'fastify'
 import { createControlSecret, removeControlSecret, writeControlSecret } from './control-access.js'
 import { createControlApp, type ControlAppInit } from './control-app.js'

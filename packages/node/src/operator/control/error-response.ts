@@ -1,4 +1,4 @@
-import { CallError, InstarError, messageOf, type CallErrorCode, type ErrorCode } from '@instar/core'
+import { CallError, InstarError, messageOf, type CallErrorCode, type ErrorCode } from '@instar/formats'
 
 export interface ControlErrorResponse {
   readonly status: number

@@ -1,4 +1,4 @@
-import type { Announcement, Verdict } from '@instar/core'
+import type { Announcement, Verdict } from '@instar/formats'
 import type { DocumentVerdict, ExportedAnnouncement } from '../schema/control-types.js'
 import { toDocumentVerdict } from './trust-documents.js'
 

@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http'
 import { timingSafeEqual } from 'node:crypto'
-import { instarVersion } from '@instar/core'
+import { instarVersion } from '@instar/formats'
 import { detectCrossSiteRequest, limitConnections } from '@instar/gateway'
 import type { FastifyInstance } from 'fastify'
 import { instarReleaseHeader, validateCliRelease } from './control-access.js'

@@ -1,7 +1,7 @@
 import { closeSync, fstatSync, mkdirSync, openSync, renameSync, writeSync } from 'node:fs'
 import { open } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { ignoreMissingFile, toPrintableJson, useAndClose } from '@instar/core'
+import { ignoreMissingFile, toPrintableJson, useAndClose } from '@instar/formats'
 import { pino, type Logger } from 'pino'
 
 /** When the log is larger than this, it is renamed to `log.1`. An older `log.1` is deleted. */

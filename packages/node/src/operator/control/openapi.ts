@@ -1,4 +1,4 @@
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import * as z from 'zod'
 import type { ControlRoute } from './route.js'
 import { controlApiSchemas, type ControlSchemaName } from '../schema/components.js'

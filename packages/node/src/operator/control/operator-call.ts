@@ -1,4 +1,5 @@
-import { CallError, InstarError, isAdmitted, noServiceClassName, type Json } from '@instar/core'
+import { isAdmitted, noServiceClassName } from '@instar/core'
+import { CallError, InstarError, type Json } from '@instar/formats'
 import type { PeerRpcService } from '@instar/gateway'
 import { toJsonText } from '@instar/gateway/control'
 import type { Overlay } from '@instar/network'

@@ -1,4 +1,5 @@
-import { describeDownloadProgress, encodeTicket, findTestCoverageOfRunningVersion, omitUndefined } from '@instar/core'
+import { findTestCoverageOfRunningVersion } from '@instar/core'
+import { describeDownloadProgress, encodeTicket, omitUndefined } from '@instar/formats'
 import type { ExecRequest, RunningExec } from '@instar/driver'
 import type { PeerRpcService } from '@instar/gateway'
 import type { ClassDriver, MethodFaultLog } from '@instar/host'

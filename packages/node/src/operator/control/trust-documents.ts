@@ -1,6 +1,6 @@
-import { InstarError, type Verdict } from '@instar/core'
+import { InstarError, type Verdict } from '@instar/formats'
 import type { TrustService } from '@instar/network'
-import { listDocumentsToStore, type DocumentInfo, type TrustState } from '@instar/signer'
+import { listDocumentsToStore, type DocumentInfo, type TrustState } from '@instar/signer/internal'
 import type { DocumentVerdict, TrustDocuments, TrustDocumentSubmission } from '../schema/control-types.js'
 
 /** Returns all trusted documents. Tools copy them to other peers, or create the next documents from them. */

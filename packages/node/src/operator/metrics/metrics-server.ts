@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { messageOf, omitUndefined } from '@instar/core'
+import { messageOf, omitUndefined } from '@instar/formats'
 import { detectCrossSiteRequest, limitConnections } from '@instar/gateway'
 import { isLoopback, startListening, type ListenAddress } from '@instar/gateway/control'
 import type { Logger } from 'pino'

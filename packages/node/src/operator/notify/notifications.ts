@@ -2,22 +2,24 @@
 // so they are also found after a restart. A record of the reported events prevents duplicates.
 
 import {
-  chainIdPrefixOf,
-  classAtVersion,
   committedInstarRelease,
   findOperatorRestriction,
-  fullTextOf,
-  isFailurePhase,
   isNotYetInstalled,
   listPublishedUpdates,
   lowestRunnableVersion,
-  omitUndefined,
-  stripFullStop,
-  toVersionState,
-  versionEntryOf,
   type PeerState,
   type VersionProgress
 } from '@instar/core'
+import {
+  chainIdPrefixOf,
+  classAtVersion,
+  fullTextOf,
+  isFailurePhase,
+  omitUndefined,
+  stripFullStop,
+  toVersionState,
+  versionEntryOf
+} from '@instar/formats'
 import * as z from 'zod'
 import { awaitedApprovalSchema } from '../schema/approval.js'
 import { describeAwaitedApproval } from '../status/awaited-approval.js'

@@ -2,6 +2,7 @@ import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { setTimeout as pause } from 'node:timers/promises'
+import type { PeerState } from '@instar/core'
 import {
   computeBackoffMs,
   extractErrorLine,
@@ -10,9 +11,8 @@ import {
   messageOf,
   stripFullStop,
   toOneLine,
-  toPrintableJson,
-  type PeerState
-} from '@instar/core'
+  toPrintableJson
+} from '@instar/formats'
 import { replaceFileAtomically } from '@instar/disk'
 import type { Logger } from 'pino'
 import * as z from 'zod'

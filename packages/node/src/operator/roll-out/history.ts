@@ -7,23 +7,18 @@
 // In a large network, the history records only some members. The timeline of any other member comes from that member's current
 // announcement.
 import { readFile, rename, writeFile } from 'node:fs/promises'
+import { findAnnouncedProgress, hasJoined, isAdmitted, type Now, type PeerState, type RosterEntry } from '@instar/core'
 import {
   type AnnouncementContent,
   channelOf,
   type Descriptor,
   errorCodeOf,
-  findAnnouncedProgress,
-  hasJoined,
-  isAdmitted,
-  type Now,
-  type PeerState,
   reportsFailure,
-  type RosterEntry,
   toVersionState,
   versionEntryOf,
   type VersionLog,
   type VersionState
-} from '@instar/core'
+} from '@instar/formats'
 import type { Logger } from 'pino'
 import { timelineStepKindSchema, type RollOutHistory, type TimelineStepKind } from '../schema/roll-out.js'
 import { describeSupersededVersion, describeVersionStateDetail, toDisplayPhase } from '../status/format-status.js'

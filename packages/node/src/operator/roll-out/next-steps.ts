@@ -1,30 +1,32 @@
 import {
   buildOperatorAdvice,
-  channelsOf,
   findHaltOrFork,
-  findInstarUpdate,
   findOperatorCommandBlocker,
   findOperatorRestriction,
   findSnapshotRevert,
-  findSupersedingVersion,
   findWait,
-  hasChannels,
   hasJoined,
   isNotYetInstalled,
   isOffUpgradePath,
   listLocalProblems,
-  newestVersionInChannel,
   type Now,
-  omitUndefined,
   type OperatorCommandKind,
   type PeerState,
   planVersionSkips,
   problemDefinitionOf,
-  stableChannel,
-  toVersionState,
-  versionEntryOf,
   type VersionProgress
 } from '@instar/core'
+import {
+  channelsOf,
+  findInstarUpdate,
+  findSupersedingVersion,
+  hasChannels,
+  newestVersionInChannel,
+  omitUndefined,
+  stableChannel,
+  toVersionState,
+  versionEntryOf
+} from '@instar/formats'
 import type { OperatorAction, RollOut, SuggestedCommand } from '../schema/roll-out.js'
 import { describeRollbackCausesAndLosses } from '../status/why.js'
 import { describeAwaitedApproval } from '../status/awaited-approval.js'

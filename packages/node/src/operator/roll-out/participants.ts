@@ -1,13 +1,10 @@
+import { hasService, type Now, type PeerState, type RosterEntry } from '@instar/core'
 import {
   cannotReachVersionInChannel,
-  hasService,
   type AnnouncementContent,
-  type Now,
-  type PeerState,
-  type RosterEntry,
   type VersionLog,
   type VersionState
-} from '@instar/core'
+} from '@instar/formats'
 import { splitIntoCohorts } from '../status/cohorts.js'
 import { isRollOutParticipant, narrowAnnouncementToInstarUpdate } from '../status/update-progress.js'
 import { readVersionStatus } from './history.js'

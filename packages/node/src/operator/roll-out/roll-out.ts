@@ -1,33 +1,35 @@
 import {
+  describeWaitForVersion,
+  effectiveRunningVersion,
+  findHaltOrFork,
+  followsSameChannel,
+  hasService,
+  isVersionOfOtherChannel,
+  type Now,
+  type PeerState,
+  usesChannels
+} from '@instar/core'
+import {
   channelsOf,
   describeClassUpgrade,
   splitReleaseNotes,
   describeInstarUpdate,
   describePhase,
-  describeWaitForVersion,
   type Descriptor,
-  effectiveRunningVersion,
-  findHaltOrFork,
   findInstarUpdate,
-  followsSameChannel,
   formatCount,
   formatDuration,
-  hasService,
   isFailedOrInconclusive,
-  isVersionOfOtherChannel,
-  type Now,
   omitUndefined,
-  type PeerState,
   type Schedule,
   shortenPeerId,
   sourceVersionOf,
   type UpgradeDescription,
-  usesChannels,
   versionEntryOf,
   type VersionState,
   versionStates
-} from '@instar/core'
-import { describeStrategy } from '@instar/signer'
+} from '@instar/formats'
+import { describeStrategy } from '@instar/signer/internal'
 import type { NetworkOverview, RollOut, RollOutPeer } from '../schema/roll-out.js'
 import type { PeerStatus } from '../schema/status.js'
 import {

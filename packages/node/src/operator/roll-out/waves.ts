@@ -1,5 +1,5 @@
+import { type AvailabilityGroup, listAvailabilityGroups, type PeerState } from '@instar/core'
 import {
-  type AvailabilityGroup,
   buildUpgradeWaveOrder,
   channelOf,
   type ClassUpgrade,
@@ -8,9 +8,7 @@ import {
   findClassLineage,
   findClassUpgrade,
   findInstarUpdate,
-  listAvailabilityGroups,
   omitUndefined,
-  type PeerState,
   requiredHealthyDurationMs,
   serviceTraitsOf,
   sortIntoWaves,
@@ -18,7 +16,7 @@ import {
   versionEntryOf,
   waveOverheadMs,
   type WavePeer
-} from '@instar/core'
+} from '@instar/formats'
 import { countCohortPeers } from '../status/cohorts.js'
 import type { CohortMember, ParticipantCohort } from './participants.js'
 

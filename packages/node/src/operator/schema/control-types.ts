@@ -1,4 +1,4 @@
-import type { Json } from '@instar/core'
+import type { Json } from '@instar/formats'
 import type { ServedContract } from '@instar/simulator-runtime/codec'
 import type { ControlApiBody } from './components.js'
 

@@ -1,4 +1,4 @@
-import { versionPhases } from '@instar/core'
+import { versionPhases } from '@instar/formats'
 import * as z from 'zod'
 import { neighbourStatusSchema, peerStatusSchema } from './status.js'
 

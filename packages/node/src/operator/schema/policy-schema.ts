@@ -1,4 +1,4 @@
-import { channelNameSchema, defaultPolicy, type LocalPolicy, omitUndefined, weekdays } from '@instar/core'
+import { channelNameSchema, defaultPolicy, type LocalPolicy, omitUndefined, weekdays } from '@instar/formats'
 import * as z from 'zod'
 
 const timeOfDay = /^([01]\d|2[0-3]):[0-5]\d$/

@@ -1,11 +1,5 @@
-import {
-  acceptances,
-  checkNames,
-  inconclusiveRehearsalKinds,
-  legacyDifferenceKinds,
-  legacyLossKinds,
-  routeOmissionCauses
-} from '@instar/core'
+import { inconclusiveRehearsalKinds, legacyDifferenceKinds, legacyLossKinds, routeOmissionCauses } from '@instar/core'
+import { acceptances, checkNames } from '@instar/formats'
 import * as z from 'zod'
 
 const amount = z.int().min(0)

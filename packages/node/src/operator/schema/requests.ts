@@ -1,4 +1,4 @@
-import type { Json } from '@instar/core'
+import type { Json } from '@instar/formats'
 import * as z from 'zod'
 import { certificateStatusSchema } from './status.js'
 import {

@@ -1,4 +1,4 @@
-import { versionStates } from '@instar/core'
+import { versionStates } from '@instar/formats'
 import * as z from 'zod'
 
 const version = z.int().min(1)

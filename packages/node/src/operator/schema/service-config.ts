@@ -1,4 +1,4 @@
-import { grantNamePattern } from '@instar/core'
+import { grantNamePattern } from '@instar/formats'
 import * as z from 'zod'
 
 /**

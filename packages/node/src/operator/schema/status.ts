@@ -1,4 +1,4 @@
-import { versionPhases } from '@instar/core'
+import { versionPhases } from '@instar/formats'
 import { trialReportSchema } from './trial.js'
 import {
   programRehearsalFields,

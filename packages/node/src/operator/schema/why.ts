@@ -1,11 +1,5 @@
-import {
-  gateNames,
-  rehearsalCoverageSchema,
-  simulationModels,
-  stateKinds,
-  versionPhases,
-  waitReasonKinds
-} from '@instar/core'
+import { gateNames, rehearsalCoverageSchema } from '@instar/core'
+import { simulationModels, stateKinds, versionPhases, waitReasonKinds } from '@instar/formats'
 import * as z from 'zod'
 import { trialReportSchema } from './trial.js'
 

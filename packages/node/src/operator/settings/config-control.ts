@@ -1,19 +1,16 @@
 import { once } from 'node:events'
 import { isDeepStrictEqual } from 'node:util'
+import { findGroupLimitWait, firstStartWaitReason, mayBeMigratingData, type PeerState } from '@instar/core'
 import {
-  findGroupLimitWait,
-  firstStartWaitReason,
   fullTextOf,
   InstarError,
   listFolderVolumes,
   listProgramProcesses,
   listRequiredConfigNames,
-  mayBeMigratingData,
   omitUndefined,
-  type PeerState,
   type ProgramPlan,
   splitGrantName
-} from '@instar/core'
+} from '@instar/formats'
 import { type Driver, extractEndpointName, extractProcessName, type PluggedDriver } from '@instar/driver'
 import type { EndpointListeners } from '@instar/gateway'
 import pLimit from 'p-limit'

@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises'
-import { configKeyPrefixForEnvFilePath, InstarError, toDatabaseBinding } from '@instar/core'
+import { configKeyPrefixForEnvFilePath, InstarError, toDatabaseBinding } from '@instar/formats'
 import { pathExists, replaceFileAtomically, translateDiskErrors } from '@instar/disk'
 import { extractEndpointName, resolveEndpointSettings } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'

@@ -1,11 +1,11 @@
 import { hostname } from 'node:os'
 import { basename } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
+import { noServiceClassName } from '@instar/core'
 import {
   defaultTiming,
   InstarError,
   type Labels,
-  noServiceClassName,
   omitUndefined,
   parseTicket,
   type Ticket,
@@ -14,7 +14,7 @@ import {
   toPeerName,
   validateLabels,
   validatePeerName
-} from '@instar/core'
+} from '@instar/formats'
 import { dataPaths } from '@instar/disk'
 import {
   assertValidHttpSettings,
@@ -25,7 +25,7 @@ import {
 } from '@instar/gateway/control'
 import { type CallQueueLimits, defaultCallQueueLimits } from '@instar/host'
 import { assertUsableAddresses, isValidBootstrapAddress, type OnlineKeysOptions } from '@instar/network'
-import { parseInvitation } from '@instar/signer'
+import { parseInvitation } from '@instar/signer/internal'
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import type { DriverOptions } from '../../plugins.js'

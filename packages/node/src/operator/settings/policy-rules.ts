@@ -1,4 +1,5 @@
-import { effectivePolicy, type Json, omitUndefined, type PeerState } from '@instar/core'
+import { effectivePolicy, type PeerState } from '@instar/core'
+import { type Json, omitUndefined } from '@instar/formats'
 import { policyFieldSchema } from '../schema/policy-schema.js'
 import { findUnsupportedSetting } from './stored-config.js'
 

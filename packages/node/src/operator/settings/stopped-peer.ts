@@ -1,4 +1,4 @@
-import { grantNamePattern, InstarError, maybeParseJson } from '@instar/core'
+import { grantNamePattern, InstarError, maybeParseJson } from '@instar/formats'
 import { dataPaths, pathExists } from '@instar/disk'
 import { extractProcessName, type FolderAdoption, listOperatorMounts } from '@instar/driver'
 import { openDataDirectory } from '@instar/network/store'

@@ -11,7 +11,7 @@ import {
   messageOf,
   omitUndefined,
   type Timing
-} from '@instar/core'
+} from '@instar/formats'
 import { replaceFileAtomically, toPathError, translateDiskErrors } from '@instar/disk'
 import { httpSettingsSchema, tcpSettingsSchema } from '@instar/gateway/control'
 import { cgroupLimitsSchema, sandboxSchema } from '@instar/sandbox'

@@ -1,15 +1,12 @@
 import {
-  classAtVersion,
   hasJoined,
   type Now,
-  omitUndefined,
   type PeerAdmission,
   type PeerState,
   runsStandalone,
-  toIsoExpiry,
-  toIsoTime,
   validateCertificateForPeer
 } from '@instar/core'
+import { classAtVersion, omitUndefined, toIsoExpiry, toIsoTime } from '@instar/formats'
 import { toPeerAdmission, type AdmissionService } from '@instar/network'
 import {
   effectiveAdmissionRules,
@@ -17,7 +14,7 @@ import {
   missingAdmissionPages,
   type PeerExclusion,
   type TrustState
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import type { AdmissionStatus, CertificateStatus } from '../schema/status.js'
 
 const membersShownMax = 20

@@ -1,30 +1,32 @@
 import { hash } from 'node:crypto'
 import {
+  effectivePolicy,
+  findSnapshotRevert,
+  listDeclaredDataLosses,
+  listOpenLosses,
+  needsOperatorConsent,
+  needsRoundTripTest,
+  type PeerState,
+  planMigrationStepsForPeer,
+  planVersionSkips,
+  type VersionProgress,
+  waitsForApproval
+} from '@instar/core'
+import {
   chainIdPrefixOf,
   classAtVersion,
   describeClassUpgrade,
   splitReleaseNotes,
   describeFinding,
   describeInstarUpdate,
-  effectivePolicy,
   findClassUpgrade,
-  findSnapshotRevert,
   formatDuration,
   formatMigrationStepNames,
   InstarError,
-  listDeclaredDataLosses,
-  listOpenLosses,
   listProgramChangeWarnings,
-  needsOperatorConsent,
-  needsRoundTripTest,
   omitUndefined,
-  type PeerState,
-  planMigrationStepsForPeer,
-  planVersionSkips,
-  versionEntryOf,
-  type VersionProgress,
-  waitsForApproval
-} from '@instar/core'
+  versionEntryOf
+} from '@instar/formats'
 import type { AwaitedApproval } from '../schema/approval.js'
 import { listDisplayedVersions } from './update-progress.js'
 

@@ -1,15 +1,8 @@
 // Thousands of members send almost identical announcements. So a status report first splits the known peers into groups with equivalent
 // announcements (cohorts), in one cheap pass. It then evaluates only one member of each cohort. This work is done when a report is built,
 // not when an announcement arrives.
-import {
-  isAdmitted,
-  isLive,
-  isSameJson,
-  type Announcement,
-  type Now,
-  type PeerState,
-  type RosterEntry
-} from '@instar/core'
+import { isAdmitted, isLive, type Now, type PeerState, type RosterEntry } from '@instar/core'
+import { isSameJson, type Announcement } from '@instar/formats'
 
 /**
  * A group of similar peers. They all have the same admission status, the same liveness, and the same values in the announcement fields that

@@ -1,4 +1,5 @@
-import { isAdmitted, shortenPeerId, type Now, type PeerState } from '@instar/core'
+import { isAdmitted, type Now, type PeerState } from '@instar/core'
+import { shortenPeerId } from '@instar/formats'
 import type { MemberDetailsFetcher } from './member-details.js'
 
 interface NameClaim {

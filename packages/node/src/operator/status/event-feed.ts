@@ -1,13 +1,12 @@
+import type { PeerState, VersionProgress } from '@instar/core'
 import {
   fullTextOf,
   omitUndefined,
-  type PeerState,
   type Phase,
   reasonCodeOf,
   setAndEvictOldest,
-  type ReasonOrText,
-  type VersionProgress
-} from '@instar/core'
+  type ReasonOrText
+} from '@instar/formats'
 import type { ControlEvent } from '../schema/events.js'
 import type { NeighbourStatus, PeerStatus } from '../schema/status.js'
 import { listDisplayedVersions } from './update-progress.js'

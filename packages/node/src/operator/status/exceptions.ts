@@ -1,4 +1,5 @@
-import { createThrottle, listUpgradeModules, setAndEvictOldest, type HostPlan, type PeerState } from '@instar/core'
+import type { PeerState } from '@instar/core'
+import { createThrottle, listUpgradeModules, setAndEvictOldest, type HostPlan } from '@instar/formats'
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import type { WhyReport } from '../schema/why.js'

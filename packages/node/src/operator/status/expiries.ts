@@ -1,19 +1,12 @@
-import {
-  defaultTokenLifetimeMs,
-  isFailurePhase,
-  isStoppedPhase,
-  shortenPeerId,
-  toIsoTime,
-  type PeerAdmission,
-  type PeerState
-} from '@instar/core'
+import type { PeerAdmission, PeerState } from '@instar/core'
+import { defaultTokenLifetimeMs, isFailurePhase, isStoppedPhase, shortenPeerId, toIsoTime } from '@instar/formats'
 import {
   effectiveAdmissionRules,
   listRolesNeedingRenewal,
   mayBeMissingRevocations,
   trustFreshUntilMs,
   type TrustState
-} from '@instar/signer'
+} from '@instar/signer/internal'
 import type { ExpiryStatus } from '../schema/status.js'
 import type { ProblemRecord } from '../schema/problem.js'
 import { selectSmallestItems } from './select-first.js'

@@ -1,4 +1,5 @@
 // Formats parts of a peer's status as text. The command line prints these texts, and the dashboard gets them through the control API.
+import type { PeerState } from '@instar/core'
 import {
   describeDownloadProgress,
   describePhase,
@@ -9,10 +10,9 @@ import {
   toVersionState,
   versionEntryOf,
   type Announcement,
-  type PeerState,
   type Phase,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import type { PeerStatus, VersionStatus } from '../schema/status.js'
 
 /** The text for a version that is committed, but has received too few calls to show whether it works. The peer keeps monitoring such a version. */

@@ -3,14 +3,10 @@ import {
   buildSlotView,
   explainReplicasWithoutGroup,
   formatGroupName,
-  formatShortPeerIds,
-  fullTextOf,
   type Now,
-  omitUndefined,
-  type PeerState,
-  shortenPeerId,
-  stripFullStop
+  type PeerState
 } from '@instar/core'
+import { formatShortPeerIds, fullTextOf, omitUndefined, shortenPeerId, stripFullStop } from '@instar/formats'
 import type { PeerStatus } from '../schema/status.js'
 import { formatExcludePeersCommand, isPeerLost } from './silent-peers.js'
 

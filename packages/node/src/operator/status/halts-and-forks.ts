@@ -1,23 +1,25 @@
 import {
   buildOperatorAdvice,
-  classAtVersion,
   describeDivergence,
   describeMissingUpgradePath,
   findApprovalBlocker,
   findDivergedVersion,
-  findInstarUpdate,
   findSnapshotRevert,
-  findSupersedingVersion,
   followedChannel,
   isOffUpgradePath,
   lacksUpgradePathToRepairVersion,
   needsOperatorConsent,
+  type PeerState
+} from '@instar/core'
+import {
+  classAtVersion,
+  findInstarUpdate,
+  findSupersedingVersion,
   newestVersionInChannel,
-  type PeerState,
   stripFullStop,
   validateDescriptorHistory
-} from '@instar/core'
-import { effectiveHaltOrders, forkDecisionsOf, listUnresolvedForks, type TrustState } from '@instar/signer'
+} from '@instar/formats'
+import { effectiveHaltOrders, forkDecisionsOf, listUnresolvedForks, type TrustState } from '@instar/signer/internal'
 import type { TrustStatus } from '../schema/status.js'
 import { isOutdatedInstarUpdate } from './update-progress.js'
 import type { ProblemRecord } from '../schema/problem.js'

@@ -1,25 +1,27 @@
 import {
-  type Announcement,
   announcesCrashLoop,
-  channelOf,
-  countMatchingPrefix,
   explainWhyNotAdmitted,
-  findInstarUpdate,
-  findSupersedingVersion,
   followsSameChannel,
   hasService,
   isLive,
   isServingVersion,
-  isSwitchingOrOnTrial,
   listAppliedOptionalSteps,
   type Now,
-  omitUndefined,
   type PeerState,
-  reportsFailure,
   type RosterEntry,
-  satisfiesInstarRequirement,
   silenceDurationMs
 } from '@instar/core'
+import {
+  type Announcement,
+  channelOf,
+  countMatchingPrefix,
+  findInstarUpdate,
+  findSupersedingVersion,
+  isSwitchingOrOnTrial,
+  omitUndefined,
+  reportsFailure,
+  satisfiesInstarRequirement
+} from '@instar/formats'
 import type { PeerConnectivity } from '@instar/network'
 import { toCertificateStatus } from './admission-status.js'
 import { countCohortPeers, splitIntoCohorts, type PeerCohort } from './cohorts.js'

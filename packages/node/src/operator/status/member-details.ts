@@ -1,12 +1,5 @@
-import {
-  computeBackoffMs,
-  isAdmitted,
-  isLive,
-  maybeParseJson,
-  messageOf,
-  type Announcement,
-  type PeerState
-} from '@instar/core'
+import { isAdmitted, isLive, type PeerState } from '@instar/core'
+import { computeBackoffMs, maybeParseJson, messageOf, type Announcement } from '@instar/formats'
 import type { PeerSupportDetails, SyncCredentialManager, SyncService } from '@instar/network'
 import type { Logger } from 'pino'
 import * as z from 'zod'

@@ -1,11 +1,5 @@
-import {
-  classAtVersion,
-  omitUndefined,
-  toIsoExpiry,
-  type Now,
-  type PeerState,
-  type RetirementStatus
-} from '@instar/core'
+import type { Now, PeerState, RetirementStatus } from '@instar/core'
+import { classAtVersion, omitUndefined, toIsoExpiry } from '@instar/formats'
 import type { CallStatistics } from '@instar/gateway'
 import type { NeededOldVersion } from '../schema/status.js'
 

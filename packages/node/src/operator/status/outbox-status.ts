@@ -1,4 +1,4 @@
-import { formatCount, shortenPeerId, stripFullStop, toOneLine } from '@instar/core'
+import { formatCount, shortenPeerId, stripFullStop, toOneLine } from '@instar/formats'
 import type { WaitingCall } from '@instar/gateway'
 import type { DeadLetterStats, OutboxStats, StalledOutboxCall } from '@instar/simulator-runtime/peer'
 

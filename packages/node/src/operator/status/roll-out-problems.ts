@@ -1,26 +1,28 @@
 import {
-  type Announcement,
   buildOperatorAdvice,
   compareByPeerId,
   findHaltOrFork,
-  findInstarUpdate,
   followsSameChannel,
-  fullTextOf,
   isLocalBlockerCode,
   isOffUpgradePath,
   listAnnouncedProblems,
   listInconclusivePeersCausingPause,
   listLocalProblems,
   listPeersWithAlarmingFailures,
-  listVersionBundles,
   type Now,
   type PeerState,
   type Problem,
   selectWaitsForStuckPeers,
-  stripFullStop,
-  takeFirst,
   type WaitForPeer
 } from '@instar/core'
+import {
+  type Announcement,
+  findInstarUpdate,
+  fullTextOf,
+  listVersionBundles,
+  stripFullStop,
+  takeFirst
+} from '@instar/formats'
 import type { BundleFetchProgress } from '@instar/network'
 import { countCohortPeers, splitIntoCohorts, type PeerCohort } from './cohorts.js'
 import { formatRevokeFailedPeersCommand, peerFractionWarningThreshold } from './silent-peers.js'

@@ -1,12 +1,11 @@
 import {
-  describeFinding,
   effectiveRollbackMode,
-  findClassUpgrade,
   needsRoundTripTest,
   type PeerState,
   skipsEarlierVersion,
   type VersionProgress
 } from '@instar/core'
+import { describeFinding, findClassUpgrade } from '@instar/formats'
 
 /**
  * Explains why a rollback at this peer would restore a copy of the old state (`back: copy`), although the upgrade's descriptor says that

@@ -1,4 +1,5 @@
-import { findTestCoverageOfRunningVersion, isLive, omitUndefined, reportsFailure, type PeerState } from '@instar/core'
+import { findTestCoverageOfRunningVersion, isLive, type PeerState } from '@instar/core'
+import { omitUndefined, reportsFailure } from '@instar/formats'
 import type { PeerSupportDetails, SharedFailureOutput } from '@instar/network'
 import type { WhyReport } from '../schema/why.js'
 import type { MemberDetailsFetcher } from './member-details.js'

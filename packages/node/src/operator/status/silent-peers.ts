@@ -1,5 +1,4 @@
 import {
-  formatShortPeerIds,
   hasJoined,
   isAdmitted,
   needsSyncWithTicketPeer,
@@ -7,10 +6,10 @@ import {
   type PeerState,
   type RetirementStatus,
   type RosterEntry,
-  shortenPeerId,
   silenceDurationMs,
   type WaitForPeer
 } from '@instar/core'
+import { formatShortPeerIds, shortenPeerId } from '@instar/formats'
 import type { PeerConnectivity } from '@instar/network'
 import { formatDialFailures } from '@instar/rpc'
 import { toProblemRecords, type ProblemRecord } from '../schema/problem.js'

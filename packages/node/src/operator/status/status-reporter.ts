@@ -1,4 +1,4 @@
-import { fullTextOf, omitUndefined } from '@instar/core'
+import { fullTextOf, omitUndefined } from '@instar/formats'
 import type { EndpointListeners, PeerRpcService } from '@instar/gateway'
 import type { ClassDriver, HostProcessStats } from '@instar/host'
 import type { DataFolderMonitor } from '../../storage/data-folder-monitor.js'

@@ -1,4 +1,4 @@
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import { findTimerRoute } from '@instar/gateway'
 import { membersChangedTimerName, runningRevisionPlaceholder, type TimerInfo } from '@instar/simulator-runtime/peer'
 import type { TimerSummary } from '../schema/timers.js'

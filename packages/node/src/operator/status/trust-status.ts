@@ -1,6 +1,6 @@
-import { omitUndefined } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import type { OnlineSigner, TrustRenewalStatus, TrustService } from '@instar/network'
-import { listRolesNeedingRenewal, summariseTrustHeads } from '@instar/signer'
+import { listRolesNeedingRenewal, summariseTrustHeads } from '@instar/signer/internal'
 import type { TrustStatus } from '../schema/status.js'
 import { wallMs } from '../../clock.js'
 import { listHaltsAndForks } from './halts-and-forks.js'

@@ -3,34 +3,36 @@
 // of Instar.
 
 import {
-  type AnnouncementContent,
   committedInstarRelease,
   createVersionProgress,
   effectiveRunningVersion,
   explainPhase,
-  findFirstUnsupportedVersion,
-  findInstarUpdate,
   findReasonToStopInstarUpdate,
-  findSupersedingVersion,
   findWait,
   followedChannel,
   getAnnouncedUpdateProgress,
   hasJoined,
   hasService,
-  isFailurePhase,
-  isStoppedPhase,
   isVersionOfOtherChannel,
   listPendingUpdates,
   listPublishedUpdates,
   type Now,
   type PeerState,
-  type ReasonOrText,
   selectChannelToJoin,
-  takesPartInRollOut,
-  versionEntryOf,
-  type VersionLog,
   type VersionProgress
 } from '@instar/core'
+import {
+  type AnnouncementContent,
+  findFirstUnsupportedVersion,
+  findInstarUpdate,
+  findSupersedingVersion,
+  isFailurePhase,
+  isStoppedPhase,
+  type ReasonOrText,
+  takesPartInRollOut,
+  versionEntryOf,
+  type VersionLog
+} from '@instar/formats'
 import type { ProblemRecord } from '../schema/problem.js'
 
 /** Returns the progress of all versions at this peer, in ascending order. Retired versions are included. */

@@ -1,4 +1,5 @@
-import { toDatabaseBinding, type PeerState, type StateMeta } from '@instar/core'
+import type { PeerState } from '@instar/core'
+import { toDatabaseBinding, type StateMeta } from '@instar/formats'
 import type { ConfigValues } from '@instar/simulator-runtime'
 
 /** Returns a warning about the risks of running without a sandbox, with the remedy. The list is empty if the peer has a sandbox. */

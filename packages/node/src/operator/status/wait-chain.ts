@@ -1,4 +1,5 @@
-import { isAdmitted, type Now, omitUndefined, type PeerState } from '@instar/core'
+import { isAdmitted, type Now, type PeerState } from '@instar/core'
+import { omitUndefined } from '@instar/formats'
 import type { GateExplanation } from '../schema/why.js'
 import { isAnnouncedWaitOutdated } from './format-status.js'
 

@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
-import type { CodeRef, ScheduleInputs, Strategy } from '@instar/core'
+import type { CodeRef, ScheduleInputs, Strategy } from '@instar/formats'
 import { evaluateSchedule } from '@instar/scheduler/evaluate-schedule'
 import { describe, expect, it } from 'vitest'
 import { ScheduleSandbox } from '../../../src/engine/schedule/sandbox.js'

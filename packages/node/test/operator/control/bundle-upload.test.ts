@@ -1,7 +1,13 @@
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { bundleChunkBytes, computeBundleId, encodeBundleManifest, sha256Hex, type BundleManifest } from '@instar/core'
+import {
+  bundleChunkBytes,
+  computeBundleId,
+  encodeBundleManifest,
+  sha256Hex,
+  type BundleManifest
+} from '@instar/formats'
 import { BundleStore } from '@instar/network/store'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { BundleUploadHandler } from '../../../src/operator/control/bundle-upload.js'

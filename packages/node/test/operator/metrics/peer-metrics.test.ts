@@ -1,4 +1,5 @@
-import { createPeerState, defaultPolicy, defaultTiming, type RoutingTable } from '@instar/core'
+import { createPeerState, type RoutingTable } from '@instar/core'
+import { defaultPolicy, defaultTiming } from '@instar/formats'
 import { CallStatistics } from '@instar/gateway'
 import type { HostProcessStats } from '@instar/host'
 import { createRetryCounters, type CallHeader } from '@instar/rpc'

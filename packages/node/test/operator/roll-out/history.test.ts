@@ -1,10 +1,11 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { createPeerState, defaultPolicy, defaultTiming, findClassLineage, type Phase } from '@instar/core'
+import { createPeerState } from '@instar/core'
+import { defaultPolicy, defaultTiming, findClassLineage, type Phase } from '@instar/formats'
 import { expect, onTestFinished, test } from 'vitest'
 import { certifiedAdmission, createAnnouncement, strangerAdmission } from '../../../../core/test/claims.js'
-import { createVersionLog } from '../../../../core/test/descriptors.js'
+import { createVersionLog } from '../../../../formats/test/descriptors.js'
 import { RollOutHistoryRecorder } from '../../../src/operator/roll-out/history.js'
 
 const releasedMs = Date.parse(createVersionLog(2)[1]!.descriptor.createdAt)

@@ -1,18 +1,16 @@
+import { createPeerState, createVersionProgress, type RosterEntry } from '@instar/core'
 import {
-  createPeerState,
-  createVersionProgress,
   defaultPolicy,
   defaultTiming,
   findClassLineage,
   versionPhases,
   type Announcement,
-  type Phase,
-  type RosterEntry
-} from '@instar/core'
+  type Phase
+} from '@instar/formats'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { certifiedAdmission, createAnnouncement, strangerAdmission } from '../../../../core/test/claims.js'
-import { createVersionLog } from '../../../../core/test/descriptors.js'
+import { createVersionLog } from '../../../../formats/test/descriptors.js'
 import { buildNetworkOverview, buildRollOutReport } from '../../../src/operator/roll-out/roll-out.js'
 import { splitIntoCohorts } from '../../../src/operator/status/cohorts.js'
 import { listStuckPeerProblems } from '../../../src/operator/status/roll-out-problems.js'

@@ -1,6 +1,6 @@
 import { mkdir, readdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { defaultTiming, encodeTicket } from '@instar/core'
+import { defaultTiming, encodeTicket } from '@instar/formats'
 import { createTemporaryFolder } from '@instar/disk'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { resolvePeerConfig, type PeerOptions } from '../../../src/operator/settings/options.js'

@@ -1,12 +1,5 @@
-import {
-  appendVersion,
-  createPeerState,
-  defaultPolicy,
-  defaultTiming,
-  type Descriptor,
-  type PeerAdmission,
-  type PeerState
-} from '@instar/core'
+import { createPeerState, type PeerAdmission, type PeerState } from '@instar/core'
+import { appendVersion, defaultPolicy, defaultTiming, type Descriptor } from '@instar/formats'
 import { expect, test } from 'vitest'
 import type { AdmissionStatus } from '../../../src/operator/schema/status.js'
 import { listAdmissionProblems, toCertificateStatus } from '../../../src/operator/status/admission-status.js'

@@ -1,11 +1,5 @@
-import {
-  appendVersion,
-  createPeerState,
-  defaultPolicy,
-  defaultTiming,
-  type Descriptor,
-  type VersionLog
-} from '@instar/core'
+import { createPeerState } from '@instar/core'
+import { appendVersion, defaultPolicy, defaultTiming, type Descriptor, type VersionLog } from '@instar/formats'
 import { expect, test } from 'vitest'
 import { listHaltAndForkProblems } from '../../../src/operator/status/halts-and-forks.js'
 

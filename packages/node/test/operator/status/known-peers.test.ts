@@ -1,11 +1,5 @@
-import {
-  type Announcement,
-  createPeerState,
-  defaultPolicy,
-  defaultTiming,
-  omitUndefined,
-  type PeerState
-} from '@instar/core'
+import { createPeerState, type PeerState } from '@instar/core'
+import { type Announcement, defaultPolicy, defaultTiming, omitUndefined } from '@instar/formats'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createAnnouncementContent } from '../../../../network/test/peers.js'

@@ -1,7 +1,7 @@
 import type { PeerState } from '@instar/core'
 import { expect, test } from 'vitest'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from '../../../../core/test/claims.js'
-import { createVersionLog } from '../../../../core/test/descriptors.js'
+import { createVersionLog } from '../../../../formats/test/descriptors.js'
 import { Simulation } from '../../../../core/test/simulation.js'
 import { listRollOutProblems, listStuckPeerProblems } from '../../../src/operator/status/roll-out-problems.js'
 

@@ -1,4 +1,5 @@
-import { createPeerState, defaultPolicy, defaultTiming, type PeerAdmission, type PeerState } from '@instar/core'
+import { createPeerState, type PeerAdmission, type PeerState } from '@instar/core'
+import { defaultPolicy, defaultTiming } from '@instar/formats'
 import type { PeerConnectivity } from '@instar/network'
 import { expect, test } from 'vitest'
 import { createAnnouncementContent } from '../../../../network/test/peers.js'

@@ -1,4 +1,5 @@
-import { createPeerState, defaultPolicy, defaultTiming, type Announcement, type PeerState } from '@instar/core'
+import { createPeerState, type PeerState } from '@instar/core'
+import { defaultPolicy, defaultTiming, type Announcement } from '@instar/formats'
 import { expect, it } from 'vitest'
 import { buildWaitChain } from '../../../src/operator/status/wait-chain.js'
 import { certifiedAdmission } from '../../../../core/test/claims.js'

@@ -7,7 +7,7 @@ import {
   peerIdSchema,
   tokenSchema,
   type Token
-} from '@instar/core'
+} from '@instar/formats'
 import * as z from 'zod'
 import { isRevocation, toExclusionJson, type AdmissionPage } from '../../metadata/admission-page.js'
 import {

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import * as z from 'zod'
 import { encodeCanonicalJson, type JsonObject } from '../../metadata/canonical-json.js'
 import { documentBytesMax } from '../../metadata/document.js'

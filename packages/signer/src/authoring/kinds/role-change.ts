@@ -1,4 +1,4 @@
-import { formatCount, type Json } from '@instar/core'
+import { formatCount, type Json } from '@instar/formats'
 import * as z from 'zod'
 import type { MetadataRole } from '../../metadata/document.js'
 import { createPublicKeyFromText, signatureSchemes, toKeyJson, type PublicKey } from '../../metadata/public-key.js'

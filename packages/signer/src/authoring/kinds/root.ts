@@ -1,5 +1,5 @@
 import * as z from 'zod'
-import { formatCount } from '@instar/core'
+import { formatCount } from '@instar/formats'
 import { isJsonArray, isJsonObject, jsonField, type JsonObject } from '../../metadata/canonical-json.js'
 import { topLevelRoles, type TopLevelRole } from '../../metadata/document.js'
 import { verifySignatureThreshold } from '../../metadata/role-keys.js'

@@ -1,4 +1,4 @@
-import { InstarError } from '@instar/core'
+import { InstarError } from '@instar/formats'
 import * as z from 'zod'
 import { isJsonArray, isJsonObject, jsonField, type JsonObject } from '../../metadata/canonical-json.js'
 import { delegatedRoles, type DelegatedRole } from '../../metadata/document.js'

@@ -36,7 +36,7 @@ import {
   type Program,
   type Verdict,
   type VersionLog
-} from '@instar/core'
+} from '@instar/formats'
 import * as z from 'zod'
 import type { JsonObject } from '../../metadata/canonical-json.js'
 import { readTargetsMetadata, type TargetsMetadata } from '../../metadata/targets.js'

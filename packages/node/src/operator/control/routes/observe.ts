@@ -1,4 +1,4 @@
-import { satisfiesInstarRequirement } from '@instar/core'
+import { satisfiesInstarRequirement } from '@instar/formats'
 import * as z from 'zod'
 import { defineControlRoute, type ControlRoute } from '../route.js'
 import { contractQuerySchema } from '../../schema/requests.js'

@@ -1,7 +1,7 @@
 import * as z from 'zod'
+import { omitUndefined } from '@instar/formats'
 import { fromBase64 } from '../../schema/base64.js'
 import { defineControlRoute, type ControlRoute } from '../route.js'
-import { omitUndefined } from '@instar/core'
 import { selectRulesKnownToCliRelease } from '../../settings/policy-rules.js'
 
 const done = { done: true } as const

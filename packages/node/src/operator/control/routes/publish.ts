@@ -1,5 +1,5 @@
 import type { Readable } from 'node:stream'
-import { bundlePathLengthMax, InstarError, manifestBytesMax } from '@instar/core'
+import { bundlePathLengthMax, InstarError, manifestBytesMax } from '@instar/formats'
 import * as z from 'zod'
 import { fromBase64, toBase64 } from '../../schema/base64.js'
 import { defineControlRoute, type ControlRoute } from '../route.js'
