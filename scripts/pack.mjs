@@ -1,13 +1,13 @@
 // Packs packages into files that npm can install alone. Writes the files to the folder in which npm was started.
 //
-//   npm run pack [client] [simulator-runtime] [check] [scheduler] [signer] [node] [cli] [server]
+//   npm run pack [client] [simulator-runtime] [check] [scheduler] [signer] [node] [node-program] [cli] [server]
 //
-// `server` is an archive with its own Node instead. It is packed only if it is named.
+// `node-program` is `node` with the driver for programs. `server` is an archive with its own Node instead. It is packed only if it is named.
 
 import { packInstarPackage } from '../packages/cli/dist/project/pack-package.js'
 import { packServer } from './pack-server.mjs'
 
-const packages = ['client', 'simulator-runtime', 'check', 'scheduler', 'signer', 'node', 'cli']
+const packages = ['client', 'simulator-runtime', 'check', 'scheduler', 'signer', 'node', 'node-program', 'cli']
 const known = [...packages, 'server']
 const destination = process.env.INIT_CWD ?? process.cwd()
 const asked = process.argv.slice(2)
@@ -18,8 +18,12 @@ if (unknown.length > 0) {
 }
 
 try {
-  for (const name of asked.length === 0 ? packages : asked)
-    console.log(name === 'server' ? packServer(destination) : await packInstarPackage(`@instar/${name}`, destination))
+  for (const name of asked.length === 0 ? packages : asked) {
+    const [main, plugin] = name === 'node-program' ? ['node', 'program'] : [name]
+    console.log(
+      name === 'server' ? packServer(destination) : await packInstarPackage(`@instar/${main}`, destination, plugin)
+    )
+  }
 } catch (error) {
   console.error(error.message)
   process.exitCode = 1

@@ -9,7 +9,7 @@ import type { DriverModule, DriverPlugin, PeerPaths, ServiceFiles } from '@insta
 import type { ConfigValues } from '@instar/simulator-runtime'
 
 export interface DriverOptions {
-  /** The drivers for other services than classes, such as `programDriver()` of `@instar/program`. Default: none. */
+  /** The drivers for other services than classes, such as `programDriver()`. Default: none. */
   readonly drivers?: readonly DriverPlugin[] | undefined
 }
 
@@ -30,7 +30,7 @@ export async function maybeLoadProgramDriver({ drivers = [] }: DriverOptions): P
 export function createMissingDriverError(need: string): InstarError {
   return new InstarError(
     'BadInput',
-    `${need}, but the driver for programs is missing: install @instar/program, and pass \`drivers: [programDriver()]\`.`
+    `${need}, but the driver for programs is missing: install the package node-program, and pass \`drivers: [programDriver()]\` from @instar/node/program.`
   )
 }
 

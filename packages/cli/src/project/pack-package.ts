@@ -1,7 +1,7 @@
 // Instar's packages are not on a registry, so npm must never try to download them. A packed package therefore contains all Instar packages
 // that it uses (`bundleDependencies`). Only third-party packages come from the registry.
 import { execFile } from 'node:child_process'
-import { cp, readFile, rm, writeFile } from 'node:fs/promises'
+import { copyFile, cp, readFile, rm, writeFile } from 'node:fs/promises'
 import { createRequire } from 'node:module'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
@@ -14,6 +14,7 @@ interface PackageManifest {
   readonly name: string
   readonly version: string
   readonly files: readonly string[]
+  readonly exports: object
   readonly dependencies?: Dependencies
   /**
    * The third-party dependencies of a package that is bundled inside another package. If they were listed in `dependencies`, npm would
@@ -47,10 +48,13 @@ export async function findInstarPackage(name: string): Promise<InstalledPackage>
  * Packs an Instar package and its Instar dependencies into one file for `npm install`. Returns the file name.
  *
  * @param destination the absolute path of an existing folder
+ * @param plugin a package such as `program`, which the packed one then exports as `./program`. A plug-in must share its host's copies of
+ *   the other packages, so it cannot be packed alone
  * @throws InstarError PackFailed
  */
-export async function packInstarPackage(name: string, destination: string): Promise<string> {
-  const main = await findInstarPackage(name)
+export async function packInstarPackage(name: string, destination: string, plugin?: string): Promise<string> {
+  const found = await findInstarPackage(name)
+  const main = plugin === undefined ? found : withPlugin(found, plugin)
   const bundled = await collectInstarDependencies(main)
   const stage = createTemporaryFolder('instar-pack-')
   try {
@@ -58,15 +62,14 @@ export async function packInstarPackage(name: string, destination: string): Prom
       dependencies: Object.fromEntries([main, ...bundled].flatMap(each => Object.entries(each.dependencies))),
       bundleDependencies: bundled.map(each => each.manifest.name)
     })
+    for (const extension of plugin === undefined ? [] : ['js', 'd.ts'])
+      await writeFile(join(stage, 'dist', `plugin.${extension}`), `export * from '@instar/${plugin}'\n`)
     for (const each of bundled)
       await copyPackage(each, join(stage, 'node_modules', each.manifest.name), {
         hoistedDependencies: each.dependencies
       })
-    await promisify(execFile)(
-      'npm',
-      ['pack', stage, '--offline', '--loglevel=error', '--pack-destination', destination],
-      { cwd: stage }
-    )
+    await promisify(execFile)('npm', ['pack', '--offline', '--loglevel=error'], { cwd: stage })
+    await copyFile(join(stage, found.packedFile), join(destination, main.packedFile))
     return main.packedFile
   } catch (cause) {
     throw new InstarError(
@@ -76,6 +79,19 @@ export async function packInstarPackage(name: string, destination: string): Prom
     )
   } finally {
     await rm(stage, { recursive: true, force: true })
+  }
+}
+
+function withPlugin(
+  { folder, manifest, dependencies, packedFile }: InstalledPackage,
+  plugin: string
+): InstalledPackage {
+  const entry = { types: './dist/plugin.d.ts', default: './dist/plugin.js' }
+  return {
+    folder,
+    manifest: { ...manifest, exports: { ...manifest.exports, [`./${plugin}`]: entry } },
+    dependencies: { ...dependencies, [`@instar/${plugin}`]: manifest.version },
+    packedFile: packedFile.replace(`-${manifest.version}`, `-${plugin}$&`)
   }
 }
 
