@@ -24,7 +24,7 @@ const clone = join(import.meta.dirname, '../..')
 const run = promisify(execFile)
 const readManifest = (folder: string) => JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8')) as Manifest
 
-/** Installs packages by their full names. It packs Instar's packages as `npm run pack` does, and takes all others from the clone. */
+/** Installs packages by their full names, where `@instar/node+program` adds a plug-in. It packs Instar's packages as `npm run pack` does, and takes all others from the clone. */
 export async function installPackedProject(...names: readonly string[]): Promise<PackedProject> {
   const folder = createTemporaryFolder('instar-packed-')
   onTestFinished(() => rm(folder, { recursive: true, force: true, maxRetries: 5 }))
@@ -40,12 +40,12 @@ export async function installPackedProject(...names: readonly string[]): Promise
     packages.add(name)
   }
   for (const name of names.filter(each => !isOwn(each))) add(name, findPackage(name, clone), folder)
-  for (const name of names.filter(isOwn)) {
+  for (const [name = '', plugin] of names.filter(isOwn).map(each => each.split('+'))) {
     const target = join(folder, 'node_modules', name)
     mkdirSync(target, { recursive: true })
     await run('tar', [
       '-xzf',
-      join(folder, await packInstarPackage(name, folder)),
+      join(folder, await packInstarPackage(name, folder, plugin)),
       '--strip-components=1',
       '-C',
       target
@@ -65,22 +65,32 @@ export async function installPackedProject(...names: readonly string[]): Promise
   return { folder, packages: [...packages].sort() }
 }
 
-/**
- * Runs the first `js` block of an installed package's README in the project.
- * @returns the printed lines, and the lines that the comments after `console.log(…)` promise
- */
-export async function runReadmeExample(
-  { folder }: PackedProject,
-  name: string,
-  nodeOptions: readonly string[] = []
-): Promise<{ printed: string[]; promised: string[] }> {
+/** Vitest sets NODE_PATH, through which `require` would find the packages of the clone. */
+export const projectEnv = { ...process.env, NODE_PATH: '' }
+
+/** Saves the first `js` block of an installed package's README as `example.mjs` in the project, and returns its code. */
+export async function saveReadmeExample({ folder }: PackedProject, name: string): Promise<string> {
   const readme = readFileSync(join(folder, 'node_modules', name, 'README.md'), 'utf8')
   const code = /^```js\n([\s\S]*?)^```/m.exec(readme)?.[1]
   if (code === undefined) throw new Error(`the README of ${name} has no example`)
   await writeFile(join(folder, 'example.mjs'), code)
-  // Vitest sets NODE_PATH, through which `require` would find the packages of the clone.
-  const env = { ...process.env, NODE_PATH: '' }
-  const { stdout } = await run(process.execPath, [...nodeOptions, 'example.mjs'], { cwd: folder, env })
+  return code
+}
+
+/**
+ * Runs the example of an installed package's README in the project.
+ * @returns the printed lines, and the lines that the comments after `console.log(…)` promise
+ */
+export async function runReadmeExample(
+  project: PackedProject,
+  name: string,
+  nodeOptions: readonly string[] = []
+): Promise<{ printed: string[]; promised: string[] }> {
+  const code = await saveReadmeExample(project, name)
+  const { stdout } = await run(process.execPath, [...nodeOptions, 'example.mjs'], {
+    cwd: project.folder,
+    env: projectEnv
+  })
   return { printed: stdout.trimEnd().split('\n'), promised: code.match(/(?<=console\.log\(.*\) \/\/ ).*/g) ?? [] }
 }
 
