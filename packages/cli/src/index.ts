@@ -1,6 +1,4 @@
-export { createControlClient, type ControlClient } from './control/control-client.js'
+export { createControlClient } from './control/control-client.js'
 export { generateCliReference } from './docs-page.js'
-export type { ProcessIo } from './io.js'
-export { instarExecutablePath, LocalPeer, type LocalPeerStartOptions, runInstar } from './local/local-peer.js'
 export { createCliProgram } from './program.js'
-export { runCli, runCliCaptured, type CapturedRun } from './run.js'
+export { runCliCaptured } from './run.js'

@@ -9,17 +9,12 @@ export {
 } from './gates/limit-gate.js'
 export { buildSlotView } from './hosting/availability.js'
 export { listAvailabilityGroups, type AvailabilityGroup } from './roster/slots.js'
-export {
-  findHealthWait,
-  listInconclusivePeersCausingPause,
-  listPeersWithAlarmingFailures
-} from './gates/health-gate.js'
+export { listInconclusivePeersCausingPause, listPeersWithAlarmingFailures } from './gates/health-gate.js'
 export { describeWaitForVersion, gateNames, type Wait } from './state/wait.js'
-export { areOldAndNewVersionsDown } from './hosting/supervise.js'
 export { describeUpgradeDeadline } from './report/deadlines.js'
 export { listWaitsForPeers, selectWaitsForStuckPeers, type WaitForPeer } from './report/peer-waits.js'
-export { isJournalEntry, type JournalEntry, type OperatorCommand } from './state/journal-entries.js'
-export { findFirstDivergentVersion, isAdmittedPeer, peerShareToBlockUpgrade } from './gates/peer-queries.js'
+export { isJournalEntry, type JournalEntry } from './state/journal-entries.js'
+export { isAdmittedPeer, peerShareToBlockUpgrade } from './gates/peer-queries.js'
 export { listOpenLosses, waitsForApproval } from './report/awaited-approval.js'
 export {
   findRejoinVersionNeedingApproval,
@@ -59,7 +54,6 @@ export { findDivergedVersion, lowestRunnableVersion, rollbackTargetOf } from './
 export { findSnapshotRevert } from './state/stop.js'
 export {
   describeDivergence,
-  findHaltOfServiceVersion,
   findHaltOrFork,
   findReasonToStopInstarUpdate,
   lacksUpgradePathToRepairVersion,
@@ -122,7 +116,7 @@ export type { MachineMeasurement } from './state/host-state.js'
 export { listServedOldVersions, type RetirementStatus } from './lifecycle/retire/retire.js'
 export { buildRoutingTable, type RoutingTable, servedVersionRange, type VersionRoute } from './hosting/routes.js'
 export { createPeerState, hasJoined, mayBeMigratingData, type PeerState, type VersionProgress } from './state/state.js'
-export { createSkipReason, planVersionSkips, skipsEarlierVersion } from './state/skips.js'
+export { planVersionSkips, skipsEarlierVersion } from './state/skips.js'
 export { firstStartWaitReason } from './lifecycle/trial/first-start.js'
 export { effectiveRollbackMode, needsRoundTripTest, nextUpgradeVersion } from './hosting/goal.js'
 export {
@@ -151,15 +145,13 @@ export {
   isAdmitted,
   isLive,
   isNewerAnnouncement,
-  isReachable,
   isServingVersion,
-  listAdmittedPeers,
   listPermittedGroups,
   type RosterEntry,
   silenceDurationMs
 } from './roster/entry.js'
 export { findEarlyStartPlan } from './lifecycle/early-start.js'
-export { admittedPeersMax, unadmittedPeersMax, type Roster } from './roster/roster.js'
+export { admittedPeersMax, type Roster } from './roster/roster.js'
 export {
   describeCodeKeptForMember,
   findCleanUpBlocker,
@@ -178,7 +170,7 @@ export {
 } from './hosting/instar-releases.js'
 export { type InstarUpdateTask, type LauncherReport } from './state/update.js'
 export { createVersionProgress } from './state/step-context.js'
-export { findRollOutSettings, isNotYetInstalled } from './state/roll-out-settings.js'
+export { isNotYetInstalled } from './state/roll-out-settings.js'
 
 export {
   buildChannelField,

@@ -1,12 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { type Announcement, chainIdPrefixOf } from '@instar/formats'
-import {
-  listApplicableGates,
-  explainWhyNotAdmitted,
-  listAdmittedPeers,
-  type PeerAdmission,
-  unadmittedPeersMax
-} from '../src/index.js'
+import { listApplicableGates, explainWhyNotAdmitted, type PeerAdmission } from '../src/index.js'
+import { listAdmittedPeers } from '../src/roster/entry.js'
+import { unadmittedPeersMax } from '../src/roster/roster.js'
 import { classUpgrade, createVersionLog, network } from '../../formats/test/descriptors.js'
 import { phaseOf, simulateOnePeer } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'

@@ -2,7 +2,8 @@
 
 import { describe, expect, it } from 'vitest'
 import type { ClassUpgrade } from '@instar/formats'
-import type { OperatorCommand, ResponseStats } from '../src/index.js'
+import type { ResponseStats } from '../src/index.js'
+import type { OperatorCommand } from '../src/state/journal-entries.js'
 import { asPatch, classUpgrade, descriptor, repairDescriptor } from '../../formats/test/descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'

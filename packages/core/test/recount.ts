@@ -22,10 +22,7 @@ import {
 import {
   announcesCrashLoop,
   findAnnouncedPhase,
-  findFirstDivergentVersion,
-  isReachable,
   isServingVersion,
-  listAdmittedPeers,
   listPermittedGroups,
   type Now,
   type PeerState,
@@ -33,6 +30,8 @@ import {
   type RosterEntry,
   type VersionProgress
 } from '../src/index.js'
+import { findFirstDivergentVersion } from '../src/gates/peer-queries.js'
+import { isReachable, listAdmittedPeers } from '../src/roster/entry.js'
 import { peerWaitTimeoutMs, totalWaitedMs } from '../src/lifecycle/schedule/schedule-peers.js'
 
 const idOf = ({ announcement }: RosterEntry): string => announcement.peer

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import type { ClassUpgrade, Descriptor, Phase } from '@instar/formats'
-import { buildCompactedJournal, buildRoutingTable, findHealthWait } from '../src/index.js'
+import { buildCompactedJournal, buildRoutingTable } from '../src/index.js'
+import { findHealthWait } from '../src/gates/health-gate.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
 import {
   classUpgrade,

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { type ClassUpgrade, createFailureReason, fullTextOf } from '@instar/formats'
-import { buildCompactedJournal, type CallStats, type Effect, type EffectOutcome, findHealthWait } from '../src/index.js'
+import { buildCompactedJournal, type CallStats, type Effect, type EffectOutcome } from '../src/index.js'
+import { findHealthWait } from '../src/gates/health-gate.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
 import { classUpgrade, createVersionLog, repairDescriptor } from '../../formats/test/descriptors.js'
 import { crashHost, phaseOf, simulateOnePeer } from './one-peer.js'

@@ -3,7 +3,7 @@ import { statfs } from 'node:fs/promises'
 import { formatSize, InstarError } from '@instar/formats'
 
 /** Returns how many bytes this process can still write to the disk of a folder. */
-export type MeasureFreeSpace = (folder: string) => Promise<number>
+type MeasureFreeSpace = (folder: string) => Promise<number>
 
 export interface FreeSpaceMonitorInit {
   readonly folder: string

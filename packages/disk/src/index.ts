@@ -10,13 +10,7 @@ export {
   writeSynced
 } from './durable-file.js'
 export { measureFolderBytes, measureFolderBytesWithinBudget } from './folder-size.js'
-export {
-  computeDiskReserveBytes,
-  FreeSpaceMonitor,
-  isDiskFull,
-  measureFreeDiskBytes,
-  type MeasureFreeSpace
-} from './free-space.js'
+export { computeDiskReserveBytes, FreeSpaceMonitor, isDiskFull, measureFreeDiskBytes } from './free-space.js'
 export { isInsideFolder } from './is-inside.js'
 export { assertNotRootInUserDirectory, pathExists, toPathError } from './path-errors.js'
 export { createTemporaryFolder, resolveRealPath, resolveTemporaryRoot } from './real-paths.js'

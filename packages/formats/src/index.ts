@@ -295,7 +295,6 @@ export {
   ignoreMissingFile,
   InstarError,
   invariant,
-  InvariantViolation,
   messageOf
 } from './errors.js'
 export {

@@ -5,12 +5,12 @@ import {
   computeChainId,
   findClassLineage,
   findClassUpgrade,
-  InvariantViolation,
   listUpgradePathToVersion,
   validateDescriptorHistory,
   versionEntryOf,
   type VersionLog
 } from '../src/index.js'
+import { InvariantViolation } from '../src/errors.js'
 import { classUpgrade, createVersionLog, descriptor, network, repairDescriptor } from './descriptors.js'
 
 /**

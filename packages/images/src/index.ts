@@ -1,4 +1,4 @@
 export { buildComposeProgram } from './compose-program.js'
-export { type AuthorImageOptions, buildImageProgram, type ImageProgram } from './image-program.js'
+export { type AuthorImageOptions, buildImageProgram } from './image-program.js'
 export { isImageReference } from './image-store.js'
 export type { ImageBuildContext } from './build-context.js'

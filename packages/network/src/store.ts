@@ -8,7 +8,7 @@ export {
 } from './bundles/bundle-folder.js'
 export { BundleStore } from './bundles/bundle-store.js'
 export type { PartialBundle } from './bundles/partial-bundle.js'
-export type { AuditEntry, AuditLogHead } from './store/audit-line.js'
+export type { AuditEntry } from './store/audit-line.js'
 export type { AuditLog } from './store/audit-log.js'
 export { checkPeerAuditLog, loadAuditLogTail } from './store/check-audit.js'
 export {

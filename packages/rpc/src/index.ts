@@ -50,7 +50,6 @@ export {
   type RpcHello
 } from './hello/hello.js'
 export { ChannelPool } from './caller/channel-pool.js'
-export type { RequestId } from './caller/session.js'
 export { signalWithTimeout, waitAtMost } from './channel/with-timeout.js'
 export { enableBufferGc, maybeRunBufferGc, setHeapGrowth } from './transport/buffer-gc.js'
 export type { FrameTransport, TransportEvents } from './transport/frame-transport.js'

@@ -12,9 +12,9 @@ export {
   preparedUserNamespacePath,
   prepareUserNamespaceCommandPrefix
 } from './user-namespace.js'
-export { containerIdMax, formatIdMap, type IdMap, type LinuxUser } from './id-maps.js'
+export { containerIdMax, formatIdMap, type IdMap } from './id-maps.js'
 export { type LaunchCommand, Launcher, type LauncherInit } from './launcher.js'
-export { cgroupLimitsSchema, type ProgramLimits } from './limits.js'
+export { cgroupLimitsSchema } from './limits.js'
 export { extractIsolationFailureMessage } from './live-mounts.js'
 export type { OverlayLayers } from './holder-arguments.js'
 export { startCpuMeter } from './cpu-times.js'

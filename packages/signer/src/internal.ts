@@ -12,7 +12,7 @@ export {
   verifyCurrentCertificate,
   type Certificate
 } from './admission/certificate.js'
-export { createInvitation, parseInvitation, type Invitation, type InvitationWithKey } from './admission/invitation.js'
+export { createInvitation, parseInvitation, type InvitationWithKey } from './admission/invitation.js'
 export {
   addCertificateSignature,
   confirmCertificate,
@@ -22,34 +22,30 @@ export {
   parseCertificate,
   type CertificateInit
 } from './admission/issue.js'
-export { invitationLifetimeMaxMs } from './admission/terms.js'
 export {
   buildNextGroupConfiguration,
   findAdmissionOverflow,
-  type AdmissionChange,
-  type AdmissionOverflow
+  type AdmissionChange
 } from './authoring/kinds/admission.js'
 export { createHaltOrder, type HaltOrderInit } from './authoring/kinds/halt.js'
 export type { RoleKeyChange } from './authoring/kinds/role-change.js'
 export { computeNextTimestampRenewal, refreshTimestamp, type TimestampRenewal } from './authoring/online-signing.js'
-export type { DiscardedProposal, ProposalKind } from './authoring/proposal.js'
+export type { DiscardedProposal } from './authoring/proposal.js'
 export { proposedDocumentNumber, rebaseProposal } from './authoring/propose.js'
 export { listAuthorizedKeyIds, listProposalQuorums } from './authoring/sign.js'
 export { describeStrategy } from './authoring/describe-strategy.js'
 export type { KeyProtection } from './keys/key-file.js'
-export { addKeysToKeystore, type KeyCountsByRole, type NewKey, type NewKeyProtection } from './keys/keystore.js'
+export { addKeysToKeystore, type NewKey, type NewKeyProtection } from './keys/keystore.js'
 export type { LedgerEntry } from './keys/ledger.js'
 export { encodeExportedKey, parseExportedKey, type ExportedKey } from './keys/exported-key.js'
 export { assertOwnerOnlyAccess, readPassphraseFile } from './keys/private-file.js'
-export { importPublicKey, signatureSchemes, type SignatureScheme } from './metadata/public-key.js'
+export { importPublicKey, type SignatureScheme } from './metadata/public-key.js'
 export { createKeyPair, importKeyPair, type KeyPair } from './keys/signer.js'
 export { assertUsablePassphrase, type PassphraseSource } from './keys/key-decrypter.js'
 export { releasesSupportingAdmissionPages } from './metadata/admission-page.js'
 export type { AdmissionMetadata, GroupConfiguration, PeerExclusion } from './metadata/admission.js'
 export { delegatedRoles, documentBytesMax, metadataRoles } from './metadata/document.js'
 export { verifyEd25519 } from './metadata/ed25519.js'
-export type { DocumentLifetimes } from './metadata/expiry.js'
-export type { HaltOrder } from './metadata/halt.js'
 export {
   admissionRulesWithReceivedPages,
   mayBeMissingRevocations,
@@ -68,7 +64,6 @@ export { listDocumentsToStore, restoreTrustState, type TrustedDocument } from '.
 export {
   authorizedKeyIds,
   effectiveAdmissionRules,
-  findAuthorizedKey,
   forkDecisionsOf,
   hasSameAdmissionRules,
   isPrivateNetwork,

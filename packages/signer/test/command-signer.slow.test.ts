@@ -3,12 +3,11 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { isValidSignature } from '../src/metadata/public-key.js'
+import { isValidSignature, signatureSchemes } from '../src/metadata/public-key.js'
 import {
   addKeysToKeystore,
   createKeyPair,
   loadKeystore,
-  signatureSchemes,
   type KeyPair,
   type SignatureScheme,
   type Signer

@@ -11,7 +11,6 @@ import {
   effectiveAdmissionRules,
   effectiveHaltOrders,
   explainTrust,
-  findAuthorizedKey,
   listDocumentsPeerLacks,
   listDocumentsToStore,
   refreshTimestamp,
@@ -22,6 +21,7 @@ import {
   type TrustState,
   verifyTrustDocument
 } from '../src/internal.js'
+import { findAuthorizedKey } from '../src/trust/trust-queries.js'
 import { signDocument } from '../src/authoring/document-bodies.js'
 import { excludedPeersTargetPath, groupTargetPath, revokedSerialsTargetPath } from '../src/metadata/admission.js'
 import {

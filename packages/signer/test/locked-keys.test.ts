@@ -10,9 +10,9 @@ import {
   createKeystore,
   loadKeystore,
   readPassphraseFile,
-  type KeyCountsByRole,
   type PassphraseSource
 } from '../src/internal.js'
+import type { KeyCountsByRole } from '../src/keys/keystore.js'
 
 let directory: string
 beforeEach(async () => {

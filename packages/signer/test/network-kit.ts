@@ -27,7 +27,7 @@ import {
   type MetadataRole,
   type TopLevelRole
 } from '../src/metadata/document.js'
-import { haltTargetPath } from '../src/metadata/halt.js'
+import { type HaltOrder, haltTargetPath } from '../src/metadata/halt.js'
 import {
   buildNextDescriptorHeader,
   createEmptyTrustState,
@@ -35,7 +35,6 @@ import {
   createNetwork,
   verifyTrustDocument,
   type CreatedNetwork,
-  type HaltOrder,
   type Keystore,
   type SignatureScheme,
   type Signer,

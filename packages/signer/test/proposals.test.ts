@@ -13,7 +13,6 @@ import {
   effectiveHaltOrders,
   encodeProposal,
   forkDecisionsOf,
-  type HaltOrder,
   hasEnoughSignatures,
   type LedgerEntry,
   listTrustedUpgrades,
@@ -29,6 +28,7 @@ import {
   signProposal,
   type TrustState
 } from '../src/internal.js'
+import type { HaltOrder } from '../src/metadata/halt.js'
 import {
   applyDocuments,
   buildDelegations,

@@ -6,10 +6,11 @@ import {
   createPublicKeyFromText,
   isValidSignature,
   readKeyJson,
+  signatureSchemes,
   toCanonicalPublicKey,
   toKeyJson
 } from '../src/metadata/public-key.js'
-import { createKeyPair, signatureSchemes } from '../src/internal.js'
+import { createKeyPair } from '../src/internal.js'
 
 const bytes = Buffer.from('what is signed')
 const read = (json: Json) => readKeyJson(hashCanonicalJson(json), json)

@@ -20,11 +20,11 @@ import {
   type MetadataRole,
   type OnlineKeys,
   type Proposal,
-  type ProposalKind,
   type ProposalOf,
   type Signer,
   type TrustState
 } from '../src/internal.js'
+import type { ProposalKind } from '../src/authoring/proposal.js'
 import { excludedPeersTargetPath } from '../src/metadata/admission.js'
 import {
   applyDocuments,

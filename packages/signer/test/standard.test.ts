@@ -1,6 +1,6 @@
 import { Metadata, MetadataKind } from '@tufjs/models'
 import { beforeAll, describe, expect, it } from 'vitest'
-import { signatureSchemes } from '../src/internal.js'
+import { signatureSchemes } from '../src/metadata/public-key.js'
 import { createTestNetwork, type TestNetwork } from './network-kit.js'
 
 type ModelJson = Parameters<typeof Metadata.fromJSON>[1]

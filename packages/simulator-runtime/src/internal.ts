@@ -22,7 +22,7 @@ export { readMetaRecord } from './state/meta.js'
 export { stripKeySpacePrefix, toKeySpacePrefix } from './state/key-spaces.js'
 export type { StateAccess } from './state/access.js'
 export { type ByteKey, byteKeyToBuffer, mergeLayerEntries, WriteLayer } from './state/write-layer.js'
-export { PrefixedStateView, toDecodedStateValue, toPrefixKeyRange, toPrefixUpperBound } from './state/view.js'
+export { PrefixedStateView, toDecodedStateValue, toPrefixKeyRange } from './state/view.js'
 export { mergeExampleConfigs } from './testing/example-config.js'
 export {
   areSameContracts,
@@ -50,4 +50,4 @@ export { decodeStoredValue, encodeStoredValue } from './collections/stored-value
 export { findUndeclaredLoss } from './definition/derive/losses.js'
 export { inspectValidator } from './definition/derive/shapes/inspect.js'
 export { isOptionalShape, listUnionOptions, type ValidatorShape } from './definition/derive/shapes/shape.js'
-export { findPathOfLostArrayItem, findPathOfLostValue, formatFirstIssue } from './definition/derive/values.js'
+export { findPathOfLostArrayItem, formatFirstIssue } from './definition/derive/values.js'

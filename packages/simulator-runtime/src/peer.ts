@@ -5,7 +5,6 @@ export type {
   ConversionStatus,
   EncodedCallResult,
   FacadeDescription,
-  HostCallRequest,
   HostRuntimeInit,
   HostStartupProgress,
   HttpExchange,
@@ -19,7 +18,7 @@ export type {
 } from './host-types.js'
 export { encodeNetworkMembers, type MemberWithGroups } from './members.js'
 export type { EntryReplayResult, StateSampleLimits } from './rehearse/replay-entries.js'
-export type { TransformRehearsalInit, TransformRehearsalResult } from './rehearse/transform-rehearsal.js'
+export type { TransformRehearsalResult } from './rehearse/transform-rehearsal.js'
 export type { QueuedCall, QueuedCallListOptions, QueuedCallSelection } from './outbox/queued-call.js'
 export { membersChangedTimerName, runningRevisionPlaceholder, timerLimits } from './timers/timer.js'
 export type { DueTimers, TimerControl, TimerInfo, TimerSelection } from './timers/timers.js'

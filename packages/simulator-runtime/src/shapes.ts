@@ -12,7 +12,6 @@ export {
   expandUnion,
   isNullishShape,
   isOptionalShape,
-  listShapesRecursively,
   listUnionOptions,
   mergeConstraints,
   normalisationDescription,

@@ -29,7 +29,7 @@ import { replayStoredEntries, type EntryReplayResult, type StateSampleLimits } f
 import { findInPlaceCode } from '../record/changes.js'
 
 /** The input of a rehearsal (a dry run of an upgrade). `stateDirectory` must hold a copy of the state, from `shareDatabase`. */
-export interface TransformRehearsalInit extends Pick<
+interface TransformRehearsalInit extends Pick<
   HostRuntimeInit,
   'plan' | 'network' | 'load' | 'stateDirectory' | 'random' | 'onProgress'
 > {

@@ -5,7 +5,8 @@ import { type } from 'arktype'
 import * as v from 'valibot'
 import { expect, it } from 'vitest'
 import { z } from 'zod'
-import { draftUpgradeOptions, type StoredDataSample } from '../../src/definition/derive/derive.js'
+import { draftUpgradeOptions } from '../../src/definition/derive/derive.js'
+import type { StoredDataSample } from '../../src/definition/derive/draft.js'
 import {
   change,
   collection,

@@ -15,7 +15,8 @@ import {
 } from '../../src/index.js'
 import { encodeValue } from '../../src/codec/codec.js'
 import { HostRuntime } from '../../src/host.js'
-import type { HostCallRequest, HostRuntimeInit } from '../../src/peer.js'
+import type { HostRuntimeInit } from '../../src/peer.js'
+import type { HostCallRequest } from '../../src/host-types.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
 
 const methods = {

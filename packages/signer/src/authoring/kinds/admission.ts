@@ -176,7 +176,7 @@ export function rebuildAdmissionPages(
 }
 
 /** Describes the entries that do not fit into a proposed admission document, and are stored in its pages. */
-export interface AdmissionOverflow {
+interface AdmissionOverflow {
   readonly hasNewPages: boolean
   readonly hasRevocations: boolean
   /**

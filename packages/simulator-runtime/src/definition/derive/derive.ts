@@ -57,21 +57,10 @@ import {
 } from './stored.js'
 import { deriveEntriesTransform, deriveReverseTransform, findUncoveredName, type ConvertedClass } from './transform.js'
 
-export { listCollectionTypes, pairCollections, toCollectionContract, type CollectionPair } from './collections.js'
-export {
-  draftGapName,
-  draftUpgradeOptions,
-  type DraftedVersion,
-  type DraftUpgradeOptionsInit,
-  type StoredDataSample
-} from './draft.js'
+export { listCollectionTypes, pairCollections, toCollectionContract } from './collections.js'
+export { draftGapName, draftUpgradeOptions, type DraftedVersion } from './draft.js'
 export type { ContractDiffLine } from './diff.js'
-export {
-  formatContractDifferences,
-  UnexplainedDifferencesError,
-  type ContractDifference,
-  type ContractTypeComparison
-} from './differences.js'
+export { formatContractDifferences, UnexplainedDifferencesError, type ContractDifference } from './differences.js'
 
 /** Metadata about how the code of an upgrade was derived. The build and `instar upgrade check` read it. */
 export interface DerivedUpgradeMetadata {

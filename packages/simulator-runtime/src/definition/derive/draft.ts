@@ -50,7 +50,7 @@ export interface StoredDataSample {
 }
 
 /** The input of {@link draftUpgradeOptions}. */
-export interface DraftUpgradeOptionsInit extends OldAndNew<DraftedVersion> {
+interface DraftUpgradeOptionsInit extends OldAndNew<DraftedVersion> {
   readonly stored: readonly StoredDataSample[]
   /** The commands whose writes are unknown, because no sample call of them has succeeded. */
   readonly unsampled: readonly string[]
