@@ -1,10 +1,10 @@
 // This file has an entry point of its own, because the sandbox for scheduling functions loads everything that the index imports.
 
-import type { EffectOutcome } from '@instar/core'
 import {
   type CodeRef,
   createFailureReason,
   messageOf,
+  type Reason,
   type ScheduleDecision,
   type ScheduleInputs,
   type Strategy,
@@ -14,7 +14,7 @@ import { wait } from './decision.js'
 import { evaluate } from './evaluate.js'
 
 /** The decision of a schedule, or why it has none. */
-export type ScheduleEvaluation = Extract<EffectOutcome, { of: 'evaluateSchedule' }>
+export type ScheduleEvaluation = { readonly of: 'evaluateSchedule' } & ({ readonly ok: true; readonly decision: ScheduleDecision } | { readonly ok: false; readonly cause: Reason })
 
 const noDecisionYet = wait('the scheduling function has not answered')
 

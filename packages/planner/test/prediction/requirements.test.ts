@@ -11,7 +11,7 @@ it('lists a release of Instar as a new requirement only once', () => {
 it('names the command for a grant that a release newly needs', () => {
   const programs = [{}, { devices: { '/dev/gpu': '/dev/dri' } }]
     .map((container): object => ({ image: { container } }))
-    .map(fields => ({ name: 'web', run: ['serve'], config: [], files: {}, ...fields }) as Program)
+    .map((fields): Program => ({ name: 'web', run: ['serve'], config: [], files: {}, ...fields }))
   const log = createVersionLog(2, version => ({
     classes: [classUpgrade(version, { program: programs[version - 1]! })]
   }))

@@ -56,7 +56,7 @@ function createDriver(context: DriverContext): PluggedDriver {
     processes: name => programs.processes(name),
     markForRestart: name => programs.markForRestart(name),
     exec: (request, signal) => programs.exec(request, signal),
-    assertPathsUsable: (set, values) => Promise.resolve(assertConfiguredPathsUsable(set, values, volumes)),
+    assertPathsUsable: (set, values) => Promise.resolve().then(() => assertConfiguredPathsUsable(set, values, volumes)),
     status: () => ({
       limits: launcher.status(),
       unready: watchdog.problem,
