@@ -45,7 +45,7 @@ export function createController(world: World, at: number, isOwnOnly = false): P
     exchange: { progress: () => new Map() },
     faultRecord: { list: () => [] },
     exceptions: { list: () => [] },
-    failed: {},
+    programs: { lastFailure: () => undefined },
     metrics: new PeerMetrics({
       state: () => stateOf(peer),
       routes: () => buildRoutingTable(stateOf(peer)),

@@ -7,6 +7,7 @@ import { InstarError } from '@instar/formats'
 import type { DataPaths } from '@instar/disk'
 import type { DriverModule, DriverPlugin, PeerPaths, ServiceFiles } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'
+import * as z from 'zod'
 
 export interface DriverOptions {
   /** The drivers for other services than classes, such as `programDriver()`. Default: none. */
@@ -21,9 +22,17 @@ export function holdsProgram(paths: DataPaths): boolean {
   )
 }
 
+const driversSchema = z.array(z.object({ kind: z.literal('program'), load: z.function() })).max(1)
+
+/** Returns the driver for programs, if `drivers` has it. @throws InstarError BadInput if that option is malformed */
+export function findProgramDriver({ drivers = [] }: DriverOptions): DriverPlugin | undefined {
+  if (driversSchema.safeParse(drivers).success) return drivers[0]
+  throw new InstarError('BadInput', 'The option drivers must be a list of drivers: write `drivers: [programDriver()]`.')
+}
+
 /** Loads the driver for programs. Returns undefined if `drivers` lacks it. */
-export async function maybeLoadProgramDriver({ drivers = [] }: DriverOptions): Promise<DriverModule | undefined> {
-  return drivers[0]?.load()
+export async function maybeLoadProgramDriver(options: DriverOptions): Promise<DriverModule | undefined> {
+  return findProgramDriver(options)?.load()
 }
 
 /** Creates the error for work that needs the driver for programs. @param need says why, without a full stop */
@@ -35,8 +44,9 @@ export function createMissingDriverError(need: string): InstarError {
 }
 
 /** Throws if a data directory holds a program, and `drivers` cannot handle it. @throws InstarError BadInput */
-export function assertDriverPresent({ drivers = [] }: DriverOptions, paths: DataPaths): void {
-  if (drivers.length === 0 && holdsProgram(paths)) throw createMissingDriverError(`${paths.root} holds a program`)
+export function assertDriverPresent(options: DriverOptions, paths: DataPaths): void {
+  if (findProgramDriver(options) === undefined && holdsProgram(paths))
+    throw createMissingDriverError(`${paths.root} holds a program`)
 }
 
 /**

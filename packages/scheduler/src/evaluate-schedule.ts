@@ -14,7 +14,10 @@ import { wait } from './decision.js'
 import { evaluate } from './evaluate.js'
 
 /** The decision of a schedule, or why it has none. */
-export type ScheduleEvaluation = { readonly of: 'evaluateSchedule' } & ({ readonly ok: true; readonly decision: ScheduleDecision } | { readonly ok: false; readonly cause: Reason })
+export type ScheduleEvaluation = { readonly of: 'evaluateSchedule' } & (
+  | { readonly ok: true; readonly decision: ScheduleDecision }
+  | { readonly ok: false; readonly cause: Reason }
+)
 
 const noDecisionYet = wait('the scheduling function has not answered')
 

@@ -8,7 +8,6 @@ import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
 import { drivers } from '../drivers.js'
 import { isFolder } from '../files.js'
-import { installPeer, prepareDirectoryForRestore } from '../install/install-peer.js'
 import type { Io } from '../io.js'
 import { confirm } from '../options/confirm.js'
 import {
@@ -115,7 +114,9 @@ export async function runRestoreFromBackup(io: Io, name: string, options: Restor
   ]
   if (!existsSync(file) || isFolder(file)) throw new InstarError('BadInput', `${name} is not a version or a file.`)
   const { restoreBackup } = await import('@instar/node/backup')
-  if (installs) await prepareDirectoryForRestore(dataDirectory, options)
+  // Load the installer only here, because a running peer loads this file too.
+  const installer = installs ? await import('../install/install-peer.js') : undefined
+  await installer?.prepareDirectoryForRestore(dataDirectory, options)
   const asUser = installs ? runAsDirectoryOwner : runAsPeerUser
   io.line(`Unpacking and checking ${name}.`)
   const restore = (opened: FileHandle) =>
@@ -162,7 +163,7 @@ export async function runRestoreFromBackup(io: Io, name: string, options: Restor
         ]
       : [])
   ])
-  if (installs) await installPeer({ peer: { dataDirectory }, options }, io)
+  await installer?.installPeer({ peer: { dataDirectory }, options }, io)
 }
 
 function formatBackupCoverage(coverage: string | undefined): string[] {

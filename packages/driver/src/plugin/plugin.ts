@@ -173,6 +173,8 @@ export interface RunningExec extends Pick<RunningCommand, 'streams'> {
 export interface ServiceBackup {
   /** Copies the remaining changes. Call it while the service is stopped. @throws InstarError BadInput, DiskFull, DatabaseFailed */
   finish(): Promise<BackedUpFiles>
+  /** Copies a folder of the peer, such as that of the bundles, into an empty folder. The service may run meanwhile. */
+  copyFolder(from: string, to: string): Promise<void>
   /** Makes the copy readable for the peer's user. The service may run again meanwhile. */
   seal(): Promise<void>
 }

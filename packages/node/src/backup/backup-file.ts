@@ -9,6 +9,7 @@ import { formatCount, ignoreErrorCode, ignoreMissingFile, InstarError, useAndClo
 import {
   assertNotRootInUserDirectory,
   dataPaths,
+  pathExists,
   removeDirectory,
   syncPath,
   writeFileSynced,
@@ -45,6 +46,11 @@ export async function writeBackup(
   file: string,
   { signal, asOwner = work => work(), drivers }: Omit<PackOptions, 'access'> & DriverOptions
 ): Promise<void> {
+  // Check this before the `try`, so that a wrong path is not deleted.
+  await asOwner(async () => {
+    if (!(await pathExists(join(folder, backupMetadataFileName))))
+      throw new InstarError('BadInput', `${folder} is no copy for a backup: ask the running peer for one first.`)
+  })
   try {
     const access = (await maybeLoadProgramDriver({ drivers }))?.attributes
     // Check first that the copied databases can be opened. A backup with a damaged database must not replace the last good backup.

@@ -98,7 +98,10 @@ export async function copyPeerForBackup(init: CopyPeerForBackupInit, signal: Abo
     await backup.seal()
     // Copy the trust documents and the code only after the journal has been copied. In a backup they may be newer than the journal, but never older.
     await copyStoreAndAuditLog(directory, to, signal)
-    for (const name of ['genesis', 'bundles'] as const) await copyFolder(from[name], to[name], signal)
+    for (const name of (['genesis', 'bundles'] as const).filter(each => existsSync(from[each]))) {
+      await mkdir(to[name], 0o700)
+      await backup.copyFolder(await realpath(from[name]), to[name])
+    }
     // Copy only the current release of Instar, and not an update that is still on trial. After a restore, the peer begins the trial of that
     // update again.
     await mkdir(to.launcher, 0o700)
@@ -113,9 +116,13 @@ export async function copyPeerForBackup(init: CopyPeerForBackupInit, signal: Abo
 }
 
 /** Begins the backup of a class. Its whole state is in databases, whose copies take hard links, so nothing is copied in advance. */
-export async function beginClassBackup(from: string, to: string): Promise<ServiceBackup> {
+export async function beginClassBackup(from: string, to: string, signal: AbortSignal): Promise<ServiceBackup> {
   await mkdir(to, { recursive: true, mode: 0o700 })
-  return { finish: () => copyStateDatabases(from, to).then(() => ({ volumes: [] })), seal: () => Promise.resolve() }
+  return {
+    finish: () => copyStateDatabases(from, to).then(() => ({ volumes: [] })),
+    copyFolder: (source, target) => copyFolder(source, target, signal),
+    seal: () => Promise.resolve()
+  }
 }
 
 /**
@@ -138,16 +145,18 @@ export async function copyStoreAndAuditLog(
 async function copyFolder(from: string, to: string, signal: AbortSignal): Promise<void> {
   if (!existsSync(from)) return
   await removeDirectory(to)
-  const copiesByInode = new Map<bigint, string>()
+  const copiesByInode = new Map<string, string>()
   const copy = async (source: string, target: string): Promise<void> => {
     signal.throwIfAborted()
     const found = await lstat(source, { bigint: true })
-    const first = found.nlink > 1 ? copiesByInode.get(found.ino) : undefined
+    // The number of a deleted inode can return for another file.
+    const inode = `${found.ino} ${found.size} ${found.mtimeNs}`
+    const first = copiesByInode.get(inode)
     if (found.isSymbolicLink()) return symlink(await readlink(source), target)
     if (first !== undefined && existsSync(first)) return link(first, target)
     if (found.isFile()) {
       await copyFile(source, target, constants.COPYFILE_FICLONE)
-      copiesByInode.set(found.ino, target)
+      if (found.nlink > 1) copiesByInode.set(inode, target)
     } else if (found.isDirectory()) {
       await mkdir(target, 0o700)
       const names = (await readdir(source).catch(ignoreMissingFile)) ?? []

@@ -79,7 +79,7 @@ function createAbsentDriver(
     lastFailure: () => undefined,
     listStateVolumes: () => [],
     listSetAside: () => [],
-    beginBackup: to => beginClassBackup(directory.paths.state, to.state)
+    beginBackup: (to, signal) => beginClassBackup(directory.paths.state, to.state, signal)
   }
 }
 

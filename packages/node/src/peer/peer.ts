@@ -68,7 +68,7 @@ export async function createPeer(options: PeerOptions): Promise<Peer> {
   }
 }
 
-/** Checks options as `createPeer` does, but writes nothing. @throws InstarError BadConfig, BadTicket, WrongNetwork, BadInput */
+/** Checks options as `createPeer` does, but writes nothing, and needs no `drivers`. @throws InstarError BadConfig, BadTicket, WrongNetwork, BadInput */
 export async function assertValidPeerOptions(options: PeerOptions): Promise<void> {
   assertKnownOptions(options)
   await resolvePeerConfig(options, (await readGenesisSeed(options.dataDirectory))?.network)
@@ -129,7 +129,7 @@ async function loadProgramDriverIfNeeded(options: PeerOptions, allowsPrograms: b
   if (!allowsPrograms && !holdsProgram(paths)) return undefined
   assertDriverPresent(options, paths)
   const driver = await maybeLoadProgramDriver(options)
-  if (driver === undefined) throw createMissingDriverError('This peer allows programs')
+  if (driver === undefined) throw createMissingDriverError('This peer has the setting allowPrograms')
   return driver
 }
 

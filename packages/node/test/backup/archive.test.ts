@@ -74,6 +74,8 @@ it('keeps the last backup if the store of the peer is damaged', async () => {
   await store.close()
   const log = at('to/store/000003.log')
   await writeFile(log, (await readFile(log)).fill(7, 100, 110))
+  await expect(writeBackup(at('to'), at('file'), { signal })).rejects.toThrow('is no copy for a backup')
+  await writeFile(at('to/backup.json'), '{}')
   await expect(writeBackup(at('to'), at('file'), { signal })).rejects.toThrow('is damaged')
   expect(before.equals(await readFile(at('file')))).toBe(true)
 })

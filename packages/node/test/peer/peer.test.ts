@@ -55,8 +55,12 @@ test('a stopped peer closes its connections, deletes its socket, and unlocks its
 
 test.each([
   [{ libp2p: {} }, /^createPeer has no option libp2p: remove it, or use one of dataDirectory, drivers, /],
+  [{ dataDirectory: undefined }, /^createPeer needs the option dataDirectory/],
   [{ drivers: [() => undefined] }, /^The option drivers must be a list of drivers/],
-  [{ allowPrograms: true }, /^This peer allows programs, but the driver for programs is missing: install /]
+  [
+    { allowPrograms: true },
+    /^This peer has the setting allowPrograms, but the driver for programs is missing: install /
+  ]
 ])('createPeer refuses %o, and writes nothing', async (options, message) => {
   await expect(newPeer(() => {}, options)).rejects.toThrow(message)
   expect(await readdir(dataDirectory)).toEqual([])

@@ -19,6 +19,7 @@ import { syncPath, type DataPaths } from '@instar/disk'
 import type { BackedUpFiles, BackedUpFolder, DriverContext, FileReplacement, ServiceBackup } from '@instar/driver'
 import { bindingFileOf, findFolderBinding } from '@instar/driver/files'
 import type { ContainerFileOwnership } from '../files/containers.js'
+import { DirectoryCopy } from '../files/copy-directory.js'
 import { FolderVolumes } from '../files/folder-volumes.js'
 import { recordAndResetFileOwners } from '../files/owners.js'
 import {
@@ -59,6 +60,9 @@ export async function beginProgramBackup(
       const databases = await init.programs.backUpDatabases(to.databases, signal)
       const coverage = program && describeSnapshotCoverage(program, databases ?? [])
       return omitUndefined({ dataFolder, volumes, databases, coverage })
+    },
+    async copyFolder(from, folder) {
+      await new DirectoryCopy({ from, to: folder, signal }).catchUp()
     },
     async seal() {
       if (init.containers.mayExist) await recordAndResetFileOwners(to)

@@ -27,8 +27,7 @@ import { type CallQueueLimits, defaultCallQueueLimits } from '@instar/host'
 import { assertUsableAddresses, isValidBootstrapAddress, type OnlineKeysOptions } from '@instar/network'
 import { parseInvitation } from '@instar/signer/internal'
 import type { Logger } from 'pino'
-import * as z from 'zod'
-import type { DriverOptions } from '../../plugins.js'
+import { type DriverOptions, findProgramDriver } from '../../plugins.js'
 import { loadDeliveredInstarRelease } from '../../storage/launcher-files.js'
 import {
   applyPeerSettings,
@@ -118,24 +117,20 @@ const knownOptions: Record<keyof PeerOptions, true> = {
 }
 
 /** Refuses an option that the peer would ignore, and an entry of `drivers` that is no driver. @throws InstarError BadInput */
-export function assertKnownOptions(options: PeerOptions): void {
+export function assertKnownOptions(options: Partial<PeerOptions> = {}): void {
   const unknown = Object.keys(omitUndefined(options)).find(name => !Object.hasOwn(knownOptions, name))
   if (unknown !== undefined)
     throw new InstarError(
       'BadInput',
       `createPeer has no option ${unknown}: remove it, or use one of ${Object.keys(knownOptions).join(', ')}.`
     )
-  if (!driversSchema.safeParse(options.drivers).success)
+  if (typeof options.dataDirectory !== 'string' || options.dataDirectory === '')
     throw new InstarError(
       'BadInput',
-      'The option drivers must be a list of drivers: write `drivers: [programDriver()]`.'
+      "createPeer needs the option dataDirectory: give it the path of the peer's folder."
     )
+  findProgramDriver(options)
 }
-
-const driversSchema = z
-  .array(z.object({ kind: z.literal('program'), load: z.function() }))
-  .max(1)
-  .optional()
 
 /** The complete configuration of a peer. It combines the options, `config.json` and the defaults. */
 export type PeerConfiguration = Readonly<Awaited<ReturnType<typeof resolvePeerConfig>>>

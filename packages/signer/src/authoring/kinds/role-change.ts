@@ -93,7 +93,9 @@ const changeSchema = z.strictObject({
   threshold: z.int().min(1).max(keysMax).exactOptional()
 })
 
-export function roleChangesSchema<Role extends string>(roles: readonly Role[]) {
+export function roleChangesSchema<Role extends string>(
+  roles: readonly Role[]
+): z.ZodType<Partial<Record<Role, z.output<typeof changeSchema>>>> {
   return z.partialRecord(z.enum(roles), changeSchema)
 }
 
