@@ -62,7 +62,7 @@ async function createStoppedPeer(fixture: string, { hasNeighbour = false } = {})
   })
   /** Starts the peer, and returns as soon as it listens for HTTP. */
   async function listen() {
-    const peer = await createPeer({ dataDirectory })
+    const peer = await createPeer({ dataDirectory, allowPrograms: false })
     onTestFinished(() => peer.stop())
     const started = peer.start()
     while (peer.httpUrl() === undefined) await Promise.race([started, setImmediate()])

@@ -196,7 +196,7 @@ it('adoption and snapshots refuse a folder that a rollback could not empty', nee
   const state = await adopt(data)
   shell(data, `chown -R 1234 . ${state}/..; mkdir -m 755 conf`)
   const script = `const { prepareSnapshot } = await import('${import.meta.dirname}/../../dist/files/data-folder.js')
-    const { adoptDirectory } = await import('@instar/program/internal')
+    const { adoptDirectory } = await import('${import.meta.dirname}/../../dist/files/adopted.js')
     process.setuid(1234)
     const report = error => console.log(error.message)
     await prepareSnapshot('${state}', true, new AbortController().signal).catch(report)
