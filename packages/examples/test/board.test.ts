@@ -89,13 +89,16 @@ describe('the peers of the board', () => {
     await expectEverywhere('last')
   })
 
-  it('hold an edit for a peer without version 2, and deliver it after their own rollback', async () => {
+  it('send an edit to a peer without version 2, also after their own rollback', async () => {
     const { network, ada, ben } = await start()
     await network.change('ada', object => object.upgrade())
-    await ada.add(task('on trial'))
+    const id = await ada.add(task('first'))
     await network.run(60_000)
-    expect((await ben.view()).rows).toEqual([])
+    expect((await ben.view()).rows).toMatchObject([{ task: task('first') }])
+    network.setConnected('ben', false)
+    await ada.update(id, task('on trial'))
     await network.change('ada', object => object.rollBack(1, 'transform'))
+    network.setConnected('ben', true)
     await network.run(120_000)
     expect((await ben.view()).rows).toMatchObject([{ task: task('on trial') }])
   })
