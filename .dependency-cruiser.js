@@ -32,6 +32,8 @@ const arrows = {
     'host',
     'gateway'
   ],
+  // An application installs this package alone, so it imports no other one, not even `formats`.
+  topics: [],
   client: ['rpc', 'simulator-runtime'],
   dashboard: ['node'],
   // Of `node`, the planner uses only the type of a status.
@@ -52,14 +54,14 @@ const arrows = {
     'client',
     'dashboard'
   ],
-  examples: ['scheduler', 'simulator-runtime', 'check', 'client', 'dashboard', 'cli'],
-  bench: ['core', 'signer', 'simulator-runtime', 'bundler', 'rpc', 'node', 'client', 'cli', 'examples']
+  examples: ['topics', 'scheduler', 'simulator-runtime', 'check', 'client', 'dashboard', 'cli'],
+  bench: ['core', 'signer', 'simulator-runtime', 'bundler', 'rpc', 'node', 'client', 'cli', 'examples', 'topics']
 }
 
 const pure = '^packages/(formats|core|scheduler|planner)/src/'
 // The rules on the host's engine read the built files of the runtime, because those files have no imports of types.
 const runtime = '^packages/simulator-runtime/dist/'
-const entriesWithoutEngine = '(index|peer|codec/index|web/index)[.](js|d[.]ts)$'
+const entriesWithoutEngine = '(index|peer|topics|codec/index|web/index)[.](js|d[.]ts)$'
 const among = names => `^packages/(${names.join('|')})/`
 
 export default {

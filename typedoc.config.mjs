@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs'
 import { Converter } from 'typedoc'
 
-const packages = ['simulator-runtime', 'check', 'client', 'core', 'formats', 'scheduler', 'signer']
+const packages = ['simulator-runtime', 'check', 'client', 'core', 'formats', 'scheduler', 'signer', 'topics']
 
 const entries = packages.flatMap(folder => {
   const { name, exports } = JSON.parse(

@@ -1,13 +1,23 @@
 // Packs packages into files that npm can install alone. Writes the files to the folder in which npm was started.
 //
-//   npm run pack [client] [simulator-runtime] [check] [scheduler] [signer] [node] [node-program] [cli] [server]
+//   npm run pack [client] [simulator-runtime] [topics] [check] [scheduler] [signer] [node] [node-program] [cli] [server]
 //
 // `node-program` is `node` with the driver for programs. `server` is an archive with its own Node instead. It is packed only if it is named.
 
 import { packInstarPackage } from '../packages/cli/dist/project/pack-package.js'
 import { packServer } from './pack-server.mjs'
 
-const packages = ['client', 'simulator-runtime', 'check', 'scheduler', 'signer', 'node', 'node-program', 'cli']
+const packages = [
+  'client',
+  'simulator-runtime',
+  'topics',
+  'check',
+  'scheduler',
+  'signer',
+  'node',
+  'node-program',
+  'cli'
+]
 const known = [...packages, 'server']
 const destination = process.env.INIT_CWD ?? process.cwd()
 const asked = process.argv.slice(2)

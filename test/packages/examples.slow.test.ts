@@ -24,6 +24,13 @@ test('the packed runtime serves two versions during an upgrade, without the life
   expect(printed).toEqual(promised)
 })
 
+test('the packed service for topics works without a peer, and installs no libp2p', async () => {
+  const project = await installPackedProject('@instar/topics', 'zod')
+  expect(project.packages).toEqual(['@instar/topics', '@standard-schema/spec', 'zod'])
+  const { printed, promised } = await runReadmeExample(project, '@instar/topics')
+  expect(printed).toEqual(promised)
+})
+
 test('two packed peers upgrade a class, without the code for programs and images', async () => {
   const project = await installPackedProject('@instar/node')
   expect(project.packages.filter(name => /instar.(program|images|cli)|sodium-native|xattr/.test(name))).toEqual([])
