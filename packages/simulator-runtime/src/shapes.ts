@@ -19,4 +19,4 @@ export {
   type ValidatorShape
 } from './definition/derive/shapes/shape.js'
 export { listUnconvertedParts } from './definition/derive/unconverted.js'
-export { formatFirstIssue } from './definition/derive/values.js'
+export { findPathOfLostValue, formatFirstIssue } from './definition/derive/values.js'

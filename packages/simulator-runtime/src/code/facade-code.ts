@@ -6,6 +6,7 @@ import {
   type SimulationPlan
 } from '@instar/formats'
 import { getDeclaredContract, type Contract, type DeclaredCall } from '../contract/contract.js'
+import { listCallableMethods } from '../contract/topic.js'
 import type { ClassDefinition } from '../definition/define-class.js'
 import { createProgramProxyClass, createRequiredConfigValidator } from '../definition/define-program.js'
 import type { UpgradeDefinition } from '../definition/define-upgrade.js'
@@ -248,7 +249,7 @@ function collectShadowMethods(code: SimulationDefinition, delegate: Contract): S
 
 /** Checks that the code to which a simulation object forwards its calls has all the methods that the simulation object expects. */
 function assertDelegateServesContract(delegate: FacadeCode, contract: Contract): void {
-  for (const [name, method] of Object.entries(contract.methods)) {
+  for (const [name, method] of listCallableMethods(contract)) {
     const served = delegate.methods.get(name)
     if (served === undefined) {
       throw new TypeError(
@@ -271,7 +272,7 @@ function buildFacadeCode(
   if (typeof code.implementation !== 'function') throw new TypeError('its implementation is not a class')
   const prototype = code.implementation.prototype as Record<string, unknown>
   const methods = new Map<string, FacadeMethod>()
-  for (const [name, method] of Object.entries(contract.methods)) {
+  for (const [name, method] of listCallableMethods(contract)) {
     // Names that begin with `$` are reserved for Instar's built-in methods, and for the methods that mirror another version's commands.
     if (name.startsWith('$'))
       throw new TypeError(

@@ -2,6 +2,7 @@ import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { Contract } from '../contract/contract.js'
 import type { GrpcDefinition } from '../contract/grpc.js'
 import type { HttpRoute } from '../contract/route-url.js'
+import { listCallableMethods } from '../contract/topic.js'
 import type { ConfigValues } from './config.js'
 import type { ClassDefinition } from './define-class.js'
 import type { ProgramOptions } from './program-options.js'
@@ -20,7 +21,7 @@ export interface Migration {
 /**
  * Defines a class that is an existing program; see docs/authoring/programs.md. Use the result like that of `defineClass`.
  *
- * @throws TypeError if a method of the contract is not an HTTP route, or if the options contradict each other
+ * @throws TypeError if a method of the contract is neither an HTTP route nor a topic, or if the options contradict each other
  */
 export function defineProgram<C extends Contract>(
   contract: C,
@@ -28,7 +29,7 @@ export function defineProgram<C extends Contract>(
 ): ClassDefinition<C> {
   assertConsistentOptions(contract.name, options)
   const { files, config = [], endpoints = defaultEndpoints(contract) } = options
-  if (endpoints !== undefined && !('port' in endpoints) && Object.keys(contract.methods).length > 0)
+  if (endpoints !== undefined && !('port' in endpoints) && listCallableMethods(contract).length > 0)
     throw new TypeError(
       `The routes of the program ${contract.name} need an endpoint with the name port: add it to \`endpoints\`.`
     )
@@ -95,10 +96,10 @@ export function createProgramProxyClass(contract: Contract): ClassDefinition['im
   class Program {
     constructor(readonly ctx: object) {}
   }
-  for (const [name, { http, grpc }] of Object.entries(contract.methods)) {
+  for (const [name, { http, grpc }] of listCallableMethods(contract)) {
     if (http === undefined)
       throw new TypeError(
-        `The method ${name} of the program ${contract.name} is not a route: define it with get, post, put, patch or del.`
+        `The method ${name} of the program ${contract.name} is not a route: define it with get, post, put, patch, del or topic.`
       )
     Object.defineProperty(Program.prototype, name, {
       writable: true,

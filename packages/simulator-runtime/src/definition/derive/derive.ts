@@ -275,7 +275,7 @@ export function compareContractTypes(
       ...differences,
       ...moved.map(each => ({
         path: each.old,
-        what: 'has another HTTP route',
+        what: old.methods[each.old]?.isTopic ? 'has another name or revision of its topic' : 'has another HTTP route',
         stub: 'changes: []',
         isUncertain: false
       }))

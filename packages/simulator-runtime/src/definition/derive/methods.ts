@@ -47,6 +47,7 @@ export interface MethodPair<T = ConverterPair> extends OldAndNew<string> {
   readonly args: T extends ConverterPair ? T & ArgumentComparison : T
   readonly result: T
   readonly byHand: Readonly<Record<Role, boolean>>
+  readonly isTopic?: true
 }
 
 /**
@@ -75,7 +76,7 @@ export function pairContractMethods(
       differs(`was a ${old.kind} and is a ${next.kind}`, `${byHandStub}, future: { ${newName}: (args, ctx) => … }`)
     else {
       const [args, result] = [linker.link(old.input, next.input), linker.link(old.output, next.output)]
-      methods.push({ old: name, new: newName, args, result, byHand })
+      methods.push({ old: name, new: newName, args, result, byHand, ...(old.isTopic && { isTopic: true }) })
     }
   }
   const types = compareTopLevelTypes(listTopLevelTypes(methods), linker.changes)
@@ -213,7 +214,9 @@ function createArgumentConverter(role: Role, pair: MethodPair, inputs: OldAndNew
   const { served, delegate, inward, outward } = roles[role]
   const [own, other] = [served, delegate].map(side => inputs[side].get(pair[side])) as [Validator, Validator]
 
-  const { findLoss = findPathOfLostArrayItem } = pair.args as Partial<ArgumentComparison>
+  const comparison: Partial<ArgumentComparison> = pair.args
+  // The sender of a message gets no response, and no later version could take the message instead. So it loses what stored data loses.
+  const findLoss = (pair.isTopic ? comparison.findUndeclaredLoss : comparison.findLoss) ?? findPathOfLostArrayItem
 
   // Compares the arguments with the result of converting them and back. A lost value is always a difference. An added value is a difference
   // only if the caller uses the new version. For a caller of the old version, added values are fine, because the upgrade adds the same
@@ -234,7 +237,9 @@ function createArgumentConverter(role: Role, pair: MethodPair, inputs: OldAndNew
 
   function assertNoLoss(path: string | undefined): void {
     if (path !== undefined)
-      throw new Disallowed(`${formatRejectionPrefix(role)} cannot keep the value of arguments${path}`)
+      throw new Disallowed(
+        `${formatRejectionPrefix(role)} cannot keep the value of ${pair.isTopic ? `message${path.slice('[0]'.length)}` : `arguments${path}`}`
+      )
   }
 
   const findDroppedPart = role === 'future' ? pair.args.findDroppedPart : undefined
@@ -247,7 +252,7 @@ function createArgumentConverter(role: Role, pair: MethodPair, inputs: OldAndNew
       valid => {
         if (valid.issues)
           throw new Disallowed(
-            `${formatRejectionPrefix(role)} refuses the arguments (${formatFirstIssue(valid.issues)})`
+            `${formatRejectionPrefix(role)} refuses the ${pair.isTopic ? 'message' : 'arguments'} (${formatFirstIssue(valid.issues)})`
           )
         const converted = valid.value as Arguments
         const checked = andThen(convert(outward, converted), returned => assertRoundTrip(args, returned))

@@ -2,9 +2,10 @@ import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { Contract, Method, MethodKind } from '../../../contract/contract.js'
 import type { RouteValidators } from '../../../contract/route-input.js'
 import { listPathParameters } from '../../../contract/route-url.js'
+import { isTopic, type TopicMethod } from '../../../contract/topic.js'
 import { revisionOfValidator } from '../../revision.js'
 import { arktypeShapeReader } from './arktype.js'
-import { mapValues, optionalShape, type ShapeReader, type ValidatorShape } from './shape.js'
+import { literalShape, mapValues, optionalShape, type ShapeReader, type ValidatorShape } from './shape.js'
 import { valibotShapeReader } from './valibot.js'
 import { zodShapeReader } from './zod.js'
 
@@ -13,8 +14,9 @@ export type ContractShape<S = ValidatorShape> = Readonly<Record<string, MethodSh
 
 interface MethodShape<S> {
   readonly kind: MethodKind
-  /** The HTTP method and path of a route, such as `GET /notes`. */
+  /** The HTTP method and path of a route, such as `GET /notes`, or the name and revision of a topic. */
   readonly route?: string
+  readonly isTopic?: true
   readonly input: S
   readonly output: S
 }
@@ -44,12 +46,26 @@ export function inspectValidator(validator: StandardSchemaV1): ValidatorShape {
 
 /** Returns the shapes of the arguments and results of all methods of a contract. Never throws. */
 export function inspectContract({ methods }: Contract): ContractShape {
-  return mapValues(methods, method => ({
+  return mapValues(methods, method => (isTopic(method) ? inspectTopic(method) : inspectCallableMethod(method)))
+}
+
+function inspectCallableMethod(method: Method): MethodShape<ValidatorShape> {
+  return {
     kind: method.kind,
     ...(method.http && { route: `${method.http.verb} ${method.http.path}` }),
     input: inspectArguments(method),
     output: inspectValidator(method.output)
-  }))
+  }
+}
+
+function inspectTopic({ kind, topic, revision, message }: TopicMethod): MethodShape<ValidatorShape> {
+  return {
+    kind,
+    route: revision === 1 ? `topic ${topic}` : `topic ${topic}, revision ${revision}`,
+    isTopic: true,
+    input: { kind: 'list', items: [inspectValidator(message)] },
+    output: literalShape(undefined)
+  }
 }
 
 function inspectNested(validator: StandardSchemaV1, depth: number, begun: StandardSchemaV1[]): ValidatorShape {
