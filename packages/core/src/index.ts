@@ -8,6 +8,13 @@ export {
   formatGroupName
 } from './gates/limit-gate.js'
 export { buildSlotView } from './hosting/availability.js'
+export {
+  describeProgramTopics,
+  findMessageRoute,
+  routeMessage,
+  type MessageRefusal,
+  type MessageRoute
+} from './hosting/topics.js'
 export { listAvailabilityGroups, type AvailabilityGroup } from './roster/slots.js'
 export { listInconclusivePeersCausingPause, listPeersWithAlarmingFailures } from './gates/health-gate.js'
 export { describeWaitForVersion, gateNames, type Wait } from './state/wait.js'

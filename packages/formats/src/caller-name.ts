@@ -44,3 +44,15 @@ export function toCallerNameSeenByService(name: string): string {
 export function isTokenOrHttpCaller(name: string): boolean {
   return isHttpCaller(toCallerNameSeenByService(name)) || toCallerNameSeenByService(name).startsWith('token:')
 }
+
+const topicPrefix = 'topic '
+
+/** Returns the name under which reports list the broadcasts of a topic, as a route or as a caller. No caller's name contains a space. */
+export function toTopicLabel(topic: string): string {
+  return topicPrefix + topic
+}
+
+/** Whether this name is a result of {@link toTopicLabel}. */
+export function isTopicLabel(name: string): boolean {
+  return name.startsWith(topicPrefix)
+}

@@ -1,6 +1,6 @@
 // Formats durations, sizes, counts and peer ids for all messages. This module imports no package, because scheduling functions load it too.
 
-import { isTokenOrHttpCaller, toCallerNameSeenByService } from './caller-name.js'
+import { isTokenOrHttpCaller, isTopicLabel, toCallerNameSeenByService } from './caller-name.js'
 import type { SourceCommit } from './descriptor/source-commit.js'
 import { type Sequence, takeFirst } from './primitives/sorted-list.js'
 
@@ -59,7 +59,7 @@ export function describeSourceCommit({ commit, isClean }: SourceCommit): string 
 
 /** Shortens a peer id to its last eight characters, because all ids share a prefix. The command line replaces this short id with the peer's name. */
 export function shortenPeerId(peer: string): string {
-  return isTokenOrHttpCaller(peer) ? toCallerNameSeenByService(peer) : `…${peer.slice(-8)}`
+  return isTokenOrHttpCaller(peer) || isTopicLabel(peer) ? toCallerNameSeenByService(peer) : `…${peer.slice(-8)}`
 }
 
 /** Formats a list of peer ids for display: the last eight characters of the first three ids, then the number of remaining peers. */

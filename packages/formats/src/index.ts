@@ -99,7 +99,9 @@ export {
   isAnonymousCaller,
   isHttpCaller,
   toCallerName,
-  toCallerNameSeenByService
+  toCallerNameSeenByService,
+  isTopicLabel,
+  toTopicLabel
 } from './caller-name.js'
 export { crc32c } from './codec/crc32c.js'
 export { fromHex, sha256Hex, toHex } from './codec/hash.js'
@@ -147,6 +149,7 @@ export {
   descriptorHash,
   encodeDescriptor,
   extensionDescriptionLengthMax,
+  topicsMax,
   hasOwnMigration,
   type InstarUpdate,
   isExtension,
@@ -382,6 +385,14 @@ export {
   type UnfinishedConversion,
   type UpgradeStep
 } from './host-plan/host-plan.js'
+export {
+  findContractVersion,
+  findFirstContractOfTopic,
+  listMessageConverterBundles,
+  listVersionsWithSameContract,
+  type MessageConversionStep,
+  planMessageConversion
+} from './host-plan/message-conversion.js'
 export {
   buildFutureSimulationChain,
   buildPastSimulationChain,

@@ -1,4 +1,4 @@
-import { formatDuration, type Reason } from '@instar/formats'
+import { formatDuration, isTopicLabel, type Reason } from '@instar/formats'
 
 // A check ends as passed, failed or inconclusive (docs/concepts/health.md). If it is inconclusive, the peer changes nothing and asks its
 // operator.
@@ -85,11 +85,13 @@ export function evaluateFailingRoutes(
   if (route === undefined) return undefined
   if (last?.route !== undefined && failing.includes(last.route)) return last
   const isRefusing = refusing.includes(route) || undefined
-  const evidence = describeFailingRoute('a route or method', isRefusing)
+  // The name of a route can contain secrets, but that of a topic is public.
+  const evidence = describeFailingRoute(isTopicLabel(route) ? route : 'a route or method', isRefusing)
   return { kind: 'failingRoute', evidence, route, ...(isRefusing && { isRefusing }) }
 }
 
 function describeFailingRoute(route: string, isRefusing = false): string {
+  if (isTopicLabel(route)) return `the ${route} accepted most messages before, and now refuses most of them`
   return isRefusing
     ? `${route} accepted most calls before, and now refuses ${refusalsToMarkRouteFailing} as invalid without one success, although its contract is the same`
     : `${route} worked before, and now has ${errorsToMarkRouteFailing} errors without one success`

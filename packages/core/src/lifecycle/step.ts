@@ -3,7 +3,7 @@ import { refreshPeerQueryCache } from '../gates/peer-queries.js'
 import { recordSettledCheck, retryFailedSettledCheck } from '../gates/settled-check.js'
 import { maybeAnnounce } from './announce.js'
 import { discardPassedProgramCheck, reconcileSlots, recordCaughtUpCheck } from './reconcile-slots.js'
-import { prefetchBundlesForOtherPeers, recordFetchOutcome } from './introduce/bundles.js'
+import { prefetchBundlesForOtherPeers, prefetchMessageConverters, recordFetchOutcome } from './introduce/bundles.js'
 import { recordLostBundle, recoverLostCode } from './lost-code.js'
 import { maybeCleanUp, recordCleanUpDone } from './retire/clean.js'
 import type { Effect } from '../state/effect.js'
@@ -156,6 +156,7 @@ const rules: readonly LifecycleRule[] = [
   reconcileSlots,
   maybeResetCrashLoop,
   prefetchBundlesForOtherPeers,
+  prefetchMessageConverters,
   maybeCleanUp,
   maybeAnnounce,
   scheduleNextPoll
@@ -170,6 +171,7 @@ const rulesWithoutService: readonly LifecycleRule[] = [
   applyResumeOrders,
   advanceInstarUpdates,
   prefetchBundlesForOtherPeers,
+  prefetchMessageConverters,
   maybeCleanUp,
   maybeAnnounce,
   scheduleNextPoll

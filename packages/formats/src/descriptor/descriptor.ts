@@ -33,6 +33,9 @@ export const lossDescriptionLengthMax = 300
 /** The maximum length of the `adds` field, which lists what an extension adds to the contract. */
 export const extensionDescriptionLengthMax = 400
 
+/** The maximum number of topics in a contract. */
+export const topicsMax = 64
+
 /**
  * The contracts that a class or a simulation object calls, in the order in which its `calls` field declares them. An entry identifies a
  * contract by the name of a class and a version of that class.
@@ -106,6 +109,12 @@ const classUpgradeSchema = z.strictObject({
   collections: z
     .string()
     .regex(/^[0-9a-f]{16}$/)
+    .optional(),
+  /** The names of the gossipsub topics that the program's contract declares, sorted. Absent if there are none. */
+  topics: z
+    .array(z.string().regex(/^[!-~]{1,100}$/))
+    .min(1)
+    .max(topicsMax)
     .optional(),
   /** The capabilities of the runtime that the code needs, sorted by name. */
   uses: z.array(z.enum(hostCapabilities)).min(1).max(64).optional(),

@@ -36,6 +36,7 @@ export const descriptorFeatures: readonly FormatFeature[] = [
   { field: 'classes.uses', since: '0.5.0' },
   { field: 'classes.uses', value: /^(collections|redirect|revisions)$/, since: '0.6.0' },
   { field: 'classes.collections', since: '0.6.0' },
+  { field: 'classes.topics', since: '0.6.0' },
   ...['networks', 'internal', 'droppedCapabilities', 'readOnly', 'limits'].flatMap(name => [
     { field: `classes.program.image.container.${name}`, since: '0.5.0' },
     { field: `classes.program.processes.*.image.container.${name}`, since: '0.5.0' }

@@ -5,6 +5,7 @@ import {
   embedReasonInSentence,
   findSupersedingVersion,
   hasChannels,
+  listMessageConverterBundles,
   listReleasedChannels,
   listSchedulingFunctions,
   listUpgradeBundles,
@@ -18,7 +19,7 @@ import type { LoadOutcome } from '../../state/input.js'
 import type { BundleDownloadState, PeerState } from '../../state/state.js'
 import { allocateEffectId, initialRetryState, type StepContext, wakeAtMonotonicTime } from '../../state/step-context.js'
 import { findMemberFurthestBehind } from '../../roster/entry.js'
-import { findHaltOrFork } from '../../state/stop.js'
+import { findHaltOrFork, findReasonNotToLoadCode } from '../../state/stop.js'
 import type { Now } from '../../now.js'
 import type { Wait } from '../../state/wait.js'
 
@@ -95,6 +96,12 @@ export function prefetchBundlesForOtherPeers(context: StepContext): void {
       for (const bundle of listUpgradeBundles(upgrade)) ensureBundle(context, bundle)
   if (context.state.isWithoutService)
     for (const bundle of listUpgradesInUse(context.state).flatMap(listUpgradeBundles)) ensureBundle(context, bundle)
+}
+
+/** Fetches the code that converts the messages of topics. Even a new peer needs all of it, because its program may sync entries of any age. */
+export function prefetchMessageConverters(context: StepContext): void {
+  for (const { version, bundle } of listMessageConverterBundles(context.state.log))
+    if (findReasonNotToLoadCode(context.state, version) === undefined) ensureBundle(context, bundle)
 }
 
 /**

@@ -12,6 +12,7 @@ import {
   isExtension,
   isVersionInChannel,
   listBaselineMigrationSteps,
+  listMessageConverterBundles,
   listMissingMigrations,
   listReleasedChannels,
   listUnappliedMigrationSteps,
@@ -122,6 +123,8 @@ function computeNeededBundles(state: Readonly<PeerState>, now: Now): NeededBundl
   for (const upgrade of [...own.flatMap(each => each.descriptor.classes), ...listUpgradesNeededByChannels(state)])
     for (const bundle of listUpgradeBundles(upgrade)) needed.add(bundle)
   for (const bundle of listExtendedBundles(log, lowest.version, needed)) needed.add(bundle)
+  // A program may store and sync the messages of every earlier contract.
+  for (const { bundle } of listMessageConverterBundles(log)) needed.add(bundle)
   // A state cannot be read without the code of its unfinished conversions, however old their versions are.
   for (const { bundle } of host.conversions ?? []) needed.add(bundle)
   for (const { bundles = [] } of retainedStates(state, now.wallMs)) for (const bundle of bundles) needed.add(bundle)
