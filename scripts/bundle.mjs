@@ -1,5 +1,5 @@
-// Bundles the programs of Instar from the output of `tsc -b`: the command, the host, the helper for files, the counter, the process that
-// inspects modules, and the page.
+// Bundles the programs of Instar from the output of `tsc -b`: the command, the host, the helper for files, the counter, the converter of messages, the
+// process that inspects modules, and the page.
 // Without bundles, a peer imports about 1,600 files at each start (decision 26). Does nothing if the bundles are up to date.
 //
 //   node scripts/bundle.mjs [bundler | cli | dashboard | host | program]
@@ -18,7 +18,7 @@ const programs = {
   cli: ['dist/main.js'],
   dashboard: ['dist/page/main.js', 'src/page/style.css', 'src/page/index.html', 'src/page/icon.svg'],
   host: ['dist/child/child.js', 'dist/watchdog/watch-worker.js'],
-  program: ['dist/counter-process.js', 'dist/helper-process.js']
+  program: ['dist/converter-process.js', 'dist/counter-process.js', 'dist/helper-process.js']
 }
 
 /** The programs that start through `bundle-loader.mjs`, which caches their compiled code. Decision 26 says why the host does not. */

@@ -30,6 +30,8 @@ export function dataPaths(directory: string) {
     memberAddresses: join(root, 'member-addresses.json'),
     /** The folder that contains the list of members. A program finds that file through the placeholder `{members}`. */
     members: join(root, 'members'),
+    /** The socket through which a program asks the peer to convert the messages of its topics. */
+    topicSocket: join(root, 'topics.sock'),
     store: join(root, 'store'),
     journal: join(root, 'journal'),
     bundles: join(root, 'bundles'),

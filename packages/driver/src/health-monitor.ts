@@ -9,7 +9,13 @@ import {
   type PeerState,
   type ResponseStats
 } from '@instar/core'
-import { classAtVersion, isIntroducingOrAwaitingUpgrade, type CallErrorCode, type FailedCall } from '@instar/formats'
+import {
+  classAtVersion,
+  isIntroducingOrAwaitingUpgrade,
+  toTopicLabel,
+  type CallErrorCode,
+  type FailedCall
+} from '@instar/formats'
 import { isBuiltInMethod } from '@instar/simulator-runtime/codec'
 import type { HostCallHeader } from './driver.js'
 import { CallLatencyHistogram } from './latency-histogram.js'
@@ -156,6 +162,18 @@ export class CallHealthMonitor {
       window?.countResponse(elapsedMs, isAnswered)
       this.#hasChanged = true
     }
+  }
+
+  /**
+   * Records the broadcasts that the program of `version` has received on a topic. Any stranger can send them. So a refusal is never an error,
+   * which could fail the version, and it stays out of the share of rejections, which a flood would spoil for a long time.
+   */
+  recordMessages(version: number, topic: string, accepted: number, refused: number): void {
+    const window = version === this.#measured?.version ? this.#runningWindowsAfterWarmUp()?.incoming : undefined
+    if (window === undefined) return
+    window.count(accepted)
+    this.#routes.recordMessages(toTopicLabel(topic), accepted, refused)
+    this.#hasChanged = true
   }
 
   /** Records the latency of a slow call whose caller gave up. Otherwise a version that is too slow for all callers would look idle. */

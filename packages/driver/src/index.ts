@@ -33,6 +33,7 @@ export type {
   FileAttributeAccess,
   FileReplacement,
   FolderAdoption,
+  MessageCount,
   ModuleHost,
   PeerPaths,
   PluggedDriver,

@@ -9,7 +9,7 @@ interface WorkingRoute {
   period: number
   /** The errors since the last success. */
   errors: number
-  /** The calls that the route has refused as invalid in this period, before its first success there. */
+  /** The calls that the route has refused as invalid in this period, before its first success there. For a topic, refusals minus successes. */
   refusals: number
   /** Successes minus refusals, within ±`refusalsToMarkRouteFailing`. It is positive if the route has accepted most of its recent calls. */
   balance: number
@@ -84,6 +84,19 @@ export class RouteFailureTracker {
     if (!this.#isEvaluating || entry.period === this.#period)
       entry.balance = Math.max(entry.balance - 1, -refusalsToMarkRouteFailing)
     else if (entry.balance > 0 && ++entry.refusals === refusalsToMarkRouteFailing) this.#failing.set(route, 'refusals')
+  }
+
+  /**
+   * Records the messages that a topic has accepted and refused. The topic fails while its refusals are ahead. Their lead is bounded, so a few
+   * honest messages end the effect of a stranger's flood.
+   */
+  recordMessages(route: string, accepted: number, refused: number): void {
+    const entry = this.#working.use(route, createEntry)
+    const clamp = (value: number, min: number): number => Math.max(min, Math.min(value, refusalsToMarkRouteFailing))
+    if (this.#isEvaluating) entry.refusals = clamp(entry.refusals + refused - accepted, 0)
+    else entry.balance = clamp(entry.balance + accepted - refused, -refusalsToMarkRouteFailing)
+    if (entry.refusals === 0) this.#failing.delete(route)
+    if (entry.refusals === refusalsToMarkRouteFailing && entry.balance > 0) this.#failing.set(route, 'refusals')
   }
 }
 

@@ -3,7 +3,7 @@
 
 import type { Stats } from 'node:fs'
 import type { CoreEvent, DatabaseCheckOutcome, PeerState, ProgramCheckOutcome } from '@instar/core'
-import type { HostPlan, ProcessPlan, Program, ProgramPlan } from '@instar/formats'
+import type { CallErrorCode, CodeRef, HostPlan, ProcessPlan, Program, ProgramPlan } from '@instar/formats'
 import type { DataPaths, ScratchFolderManager } from '@instar/disk'
 import type { TableVerifier } from '@instar/disk/level'
 import type { Launcher, LauncherInit, RunningCommand, SharedNamespaces, TerminalSize } from '@instar/sandbox'
@@ -54,6 +54,10 @@ export interface DriverContext extends Omit<LauncherInit, 'directory'> {
   readonly members: MemberListProvider
   /** Returns the folder with a bundle's files. */
   readonly folderOf: (bundle: string) => Promise<string>
+  /** Returns the path of a verified module. @throws InstarError BundleUnavailable */
+  readonly modulePath: (module: CodeRef) => Promise<string>
+  /** Receives the counts of the broadcasts that the program of `version` has received on one topic. */
+  readonly onMessages: (version: number, topic: string, counts: readonly MessageCount[]) => void
   /** Returns an error message if no service may run on the current data. */
   readonly dataProblem: () => string | undefined
   /** Returns the recent reads that a rehearsal replays. Absent if the operator has disabled the replay. */
@@ -61,6 +65,16 @@ export interface DriverContext extends Omit<LauncherInit, 'directory'> {
   readonly onExit: (exit: ServiceExit) => void
   readonly onStatusChange: () => void
   readonly wallMs: () => number
+}
+
+/** The number of broadcasts that had the same contract and the same outcome. */
+export interface MessageCount {
+  /** A version with that contract, or 0 if the peer knows none. */
+  readonly version: number
+  readonly outcome: CallErrorCode | 'ok'
+  readonly count: number
+  /** Whether the program must be able to use such messages, because their contract is its own or an earlier one that is not retired. */
+  readonly isJudged: boolean
 }
 
 /**

@@ -75,18 +75,19 @@ export class CallStatistics {
     this.#init = init
   }
 
-  /** Records a completed or rejected call. Callers can send arbitrary versions, so all unknown versions are counted as version 0. */
+  /** Records a completed or rejected call, or `count` equal ones. Callers can send arbitrary versions, so all unknown versions are counted as version 0. */
   add(
     caller: string,
     { version, method, hops = 0 }: Pick<CallHeader, 'version' | 'method' | 'hops'>,
-    outcome: CallOutcome
+    outcome: CallOutcome,
+    count = 1
   ): void {
     const record = this.#ensureVersionRecord(outcome === 'ok' || version <= this.#init.newest() ? version : 0)
     const outcomes = this.#ensureOutcomeCounts(record, method)
-    outcomes.set(outcome, (outcomes.get(outcome) ?? 0) + 1)
+    outcomes.set(outcome, (outcomes.get(outcome) ?? 0) + count)
     // Clients read the contract and open sessions automatically, so these calls do not count as use of the version.
     if (executedOutcomes.has(outcome) && hops <= hopsMax && !isBuiltInMethod(method))
-      this.#addUse(version, record, caller, 1)
+      this.#addUse(version, record, caller, count)
   }
 
   /** Records that a caller uses a version even though it makes no call, for example because it has an open subscription. */

@@ -11,7 +11,7 @@ import type { PeerFoundation } from './foundation.js'
 
 type SharedDriverInit = Pick<
   DriverContext,
-  'host' | 'tables' | 'scratch' | 'members' | 'folderOf' | 'dataProblem' | 'onExit'
+  'host' | 'tables' | 'scratch' | 'members' | 'folderOf' | 'modulePath' | 'onMessages' | 'dataProblem' | 'onExit'
 >
 
 /** Creates the driver for programs, and the combined `driver`, which delegates to the driver of the service that the peer runs. */

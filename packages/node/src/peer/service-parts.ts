@@ -1,6 +1,13 @@
 import { randomUUID } from 'node:crypto'
 import { isAdmittedPeer, lowestRunnableVersion } from '@instar/core'
-import { type CodeRef, createFailureReason, type HostPlan, listVersionBundles, omitUndefined } from '@instar/formats'
+import {
+  type CodeRef,
+  createFailureReason,
+  type HostPlan,
+  listVersionBundles,
+  omitUndefined,
+  toTopicLabel
+} from '@instar/formats'
 import { isDiskFull, ScratchFolderManager } from '@instar/disk'
 import { CallHealthMonitor, CallRateMonitor, type Driver, type ServiceExit, StateTableChecker } from '@instar/driver'
 import {
@@ -39,9 +46,7 @@ export type ServiceComponents = ReturnType<typeof createServiceComponents>
 /** Creates the components that run the service: its code, its state, the host process and the calls to it. */
 export function createServiceComponents(foundation: PeerFoundation, network: NetworkComponents) {
   // `PeerRpcService` passes incoming calls to the host, so it is created after the host. No host process starts before both exist.
-  const hostParts: HostProcessComponents = createHostProcessComponents(foundation, network, call =>
-    callParts.rpc.call(call)
-  )
+  const hostParts: HostProcessComponents = createHostProcessComponents(foundation, network, () => callParts.rpc)
   const callParts = createCallComponents(foundation, network, hostParts)
   const effectParts = createEffectComponents(foundation, network, hostParts)
   return { ...hostParts, ...callParts, ...effectParts }
@@ -52,7 +57,7 @@ type HostProcessComponents = ReturnType<typeof createHostProcessComponents>
 function createHostProcessComponents(
   foundation: PeerFoundation,
   { run, trust, admission }: NetworkComponents,
-  outgoing: PeerRpcService['call']
+  rpc: () => PeerRpcService
 ) {
   const { config, serviceConfig, directory, log, faults, events, engine, input } = foundation
   const { paths } = directory
@@ -123,7 +128,7 @@ function createHostProcessComponents(
     peer: engine.state.config.peer,
     members: () => members.encodedMembers(),
     config: () => serviceConfig.values,
-    outgoing,
+    outgoing: call => rpc().call(call),
     log,
     now: monoMs,
     isCommitted: revision =>
@@ -165,6 +170,16 @@ function createHostProcessComponents(
     ...shared,
     host,
     folderOf,
+    modulePath,
+    onMessages(running, topic, counts) {
+      let [accepted, refused] = [0, 0]
+      for (const { version, outcome, count, isJudged } of counts) {
+        rpc().received.add(toTopicLabel(topic), { version, method: topic }, outcome, count)
+        if (isJudged && outcome === 'ok') accepted += count
+        else if (isJudged) refused += count
+      }
+      if (accepted + refused > 0) health.recordMessages(running, topic, accepted, refused)
+    },
     members: memberCalls,
     tables: stateTables.whole
   })

@@ -12,6 +12,7 @@ import type { ProgramMemberList } from '../network/member-view.js'
 import { PortAllocator } from '../network/ports.js'
 import type { DatabaseCopy } from '../network/program-network.js'
 import type { ProcessSpecsInit } from '../supervisor/process-specs.js'
+import type { TopicServer, TopicView } from '../topics/topic-server.js'
 import type { BoundEndpoint, MemberListProvider, ProgramFailureOutput } from '@instar/driver'
 import type { ProcessHistory } from './process-history.js'
 
@@ -35,6 +36,7 @@ interface PeerDependencies {
   /** Lists the names of the configuration values that any version declares. */
   readonly declaredNames?: (() => readonly string[]) | undefined
   readonly members?: MemberListProvider | undefined
+  readonly topics?: Pick<TopicServer, 'open'> | undefined
   /** Receives the last lines of output of a program or migration that has failed. */
   readonly onFailed?: ((output: Omit<ProgramFailureOutput, 'at'>) => void) | undefined
 }
@@ -67,6 +69,8 @@ export interface ProgramEnvironment extends PeerDependencies {
   readonly bindDatabases: (values: ConfigValues) => ConfigValues
   /** Returns the members that the commands of a job may call. */
   readonly listMembers: (job: ProgramJob) => Promise<ProgramMemberList | undefined>
+  /** Returns how the commands of a job reach the peer, if the job's contract has topics. */
+  readonly openTopics: (job: ProgramJob) => Promise<TopicView | undefined>
   /** Returns the command line that starts a job's process. */
   readonly chooseCommand: (job: ProgramJob) => readonly string[]
   /** A hook that runs after the files of a state are in place, and before the commands of a job start. */
@@ -96,7 +100,7 @@ export interface ProgramJob extends ProgramEnvironment, Pick<ProcessSpecsInit, '
 
 /** Returns the environment of the live program, which runs on the real data and serves the peer's callers. */
 export function createLiveEnvironment(parts: PeerDependencies, ports = new PortAllocator()): ProgramEnvironment {
-  const { stateDirectory, members } = parts
+  const { stateDirectory, members, topics } = parts
   return {
     ...parts,
     shownDirectory: stateDirectory,
@@ -108,6 +112,7 @@ export function createLiveEnvironment(parts: PeerDependencies, ports = new PortA
     publish: endpoints => endpoints,
     bindDatabases: values => values,
     listMembers: () => Promise.resolve(members && { folder: members.folder, list: members.list() }),
+    openTopics: async ({ version }) => topics?.open(version, true),
     chooseCommand: ({ process }) => process.run,
     // From here on, the program's calls to other members are sent as calls of this version.
     onEnter: async ({ version }) => members?.follow(version)

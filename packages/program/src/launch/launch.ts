@@ -93,12 +93,11 @@ async function buildLaunchCommand(
   const { version, config } = job
   assertConfigured(job)
   const members = await buildMemberView(job, () => job.listMembers(job))
-  const { cwd, data, folders, previous, reach } = await buildCommandFolderView(
-    job,
-    words,
-    file && dirname(file),
-    members.read
-  )
+  const topics = await job.openTopics(job)
+  const { cwd, data, folders, previous, reach } = await buildCommandFolderView(job, words, file && dirname(file), [
+    ...members.read,
+    ...(topics?.read ?? [])
+  ])
   const bindings = Object.entries(job.values).filter(([name]) => name.startsWith('database.'))
   const databases = buildDatabaseVariables(job.program, job.bindDatabases(job.values))
   const { argv, env } = buildCommandLine(words, {
@@ -124,7 +123,7 @@ async function buildLaunchCommand(
     afterwards,
     group,
     process: source === 'program' ? findProcessLabel(job) : undefined,
-    env: { ...omitUndefined(implied), ...env, ...own },
+    env: { ...omitUndefined(implied), ...env, ...own, ...topics?.env },
     cwd,
     version,
     source,

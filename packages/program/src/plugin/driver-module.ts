@@ -17,6 +17,7 @@ import { runProgramCheck } from '../processes/program-checks.js'
 import { ProgramRunner } from '../processes/program-runner.js'
 import { ProgramWatchdog } from '../processes/program-watchdog.js'
 import { ProgramDriver } from '../program-driver.js'
+import { TopicServer } from '../topics/topic-server.js'
 import { beginProgramBackup } from './backup.js'
 import { assertConfiguredPathsUsable, listDeclaredConfigNames, listEnvOverrideWarnings } from './operator-values.js'
 import { createServiceFiles } from './service-files.js'
@@ -45,7 +46,7 @@ function createDriver(context: DriverContext): PluggedDriver {
     },
     awaitFirstStart: signal => programs.awaitFirstStart(signal),
     async close() {
-      await launcher.killAll()
+      await Promise.all([launcher.killAll(), parts.topics.stop()])
       ports.stop()
     },
     gate: runner.gate,
@@ -83,6 +84,7 @@ function createParts(context: DriverContext) {
   const volumes = new FolderVolumes(paths, config)
   const containers = new ContainerFileOwnership(paths)
   const databaseWatch = new DatabaseHealthChecker(config)
+  const topics = new TopicServer(context)
   const failed: { output?: ProgramFailureOutput } = {}
   const environment = createLiveEnvironment(
     {
@@ -93,6 +95,7 @@ function createParts(context: DriverContext) {
       volumes,
       databaseWatch,
       members,
+      topics,
       containers,
       declaredNames: () => listDeclaredConfigNames(context.state()),
       parts: { ...paths, isMarkedKept: volumes.isMarkedKept },
@@ -107,5 +110,5 @@ function createParts(context: DriverContext) {
     runner,
     onFirstStart: (version, outcome) => input({ fact: 'firstStartEnded', version, outcome })
   })
-  return { launcher, watchdog, ports, volumes, containers, databaseWatch, failed, runner, programs }
+  return { launcher, watchdog, ports, volumes, containers, databaseWatch, topics, failed, runner, programs }
 }

@@ -23,7 +23,7 @@ type CopyFields = Pick<ProgramEnvironment, 'stateDirectory' | 'overlays' | 'data
  * field added later cannot leak in.
  */
 export function createRehearsalEnvironment(live: ProgramEnvironment, copy: CopyFields): ProgramEnvironment {
-  const { folderOf, containers, history, declaredNames, members } = live
+  const { folderOf, containers, history, declaredNames, members, topics } = live
   const { stateDirectory, overlays, databaseCopies } = copy
   let isEntered = false
   return {
@@ -49,6 +49,7 @@ export function createRehearsalEnvironment(live: ProgramEnvironment, copy: CopyF
         .map(each => ({ ...each, port: 0, inside: { host: loopback, port: innerPortOf(each) } })),
     bindDatabases: () => Object.fromEntries(databaseCopies.map(each => [`database.${each.name}`, each.binding])),
     listMembers: async job => members && listOnlySelf(members, job),
+    openTopics: async ({ version }) => topics?.open(version, false),
     chooseCommand: ({ program, process }) => {
       const words = process.isMain ? rehearsalCommandOf(program) : process.run
       invariant(words !== undefined, 'a rehearsal skips a program that it may not start')
