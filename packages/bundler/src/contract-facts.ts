@@ -22,6 +22,7 @@ import {
 } from '@instar/simulator-runtime/shapes'
 import { filterByFingerprint, fingerprintContract } from '@instar/simulator-runtime/web'
 import { describeGrpcMethodChange, type GrpcMethodSummary, summarizeGrpcMethod } from './grpc-compatibility.js'
+import { listTopicNames } from './topic-facts.js'
 import { compareDetails, type ValidatorDifference } from './validators/compare-details.js'
 import { hashJsonSchema } from './validators/json-schema.js'
 import { hashNormalForm, summarizeDetails } from './validators/normal-form.js'
@@ -31,6 +32,8 @@ export interface ContractSummary {
   readonly name: string
   /** The methods, sorted by name. */
   readonly methods: readonly MethodSummary[]
+  /** The names of the topics in gossipsub, sorted. Absent if there are none. */
+  readonly topics?: string[]
   /** The types of the arguments and results. They are not part of the contract's hash. Absent for a contract with gRPC methods. */
   readonly types?: SerialisedContractTypes & { readonly fingerprint: string }
 }
@@ -38,7 +41,7 @@ export interface ContractSummary {
 interface MethodSummary {
   readonly name: string
   readonly kind: MethodKind
-  /** The HTTP method and path of a route, such as `GET /notes`. */
+  /** The HTTP method and path of a route, such as `GET /notes`, or the name and revision of a topic. */
   readonly route?: string
   /** A hash of the normal form of the arguments. Absent if Instar knows nothing about their validator. */
   readonly input?: string
@@ -52,7 +55,7 @@ interface MethodSummary {
 export function summarizeContract(contract: Contract): ContractSummary {
   const { name, methods } = contract
   const shapes = inspectContract(contract)
-  const facts = Object.entries(methods).map(([method, { kind, http, grpc }]): MethodSummary => {
+  const facts = Object.entries(methods).map(([method, { kind, grpc }]): MethodSummary => {
     const [taken, given] = grpc ? [] : [shapes[method]?.input, shapes[method]?.output].map(hashKnownType)
     return {
       name: method,
@@ -60,13 +63,17 @@ export function summarizeContract(contract: Contract): ContractSummary {
       ...omitUndefined({
         input: taken,
         output: given,
-        route: http && `${http.verb} ${http.path}`,
+        route: shapes[method]?.route,
         grpc: grpc && summarizeGrpcMethod(grpc)
       })
     }
   })
   const types = facts.some(each => each.grpc !== undefined) ? undefined : summarizeTypes(contract)
-  return { name, methods: facts.sort((a, b) => (a.name < b.name ? -1 : 1)), ...omitUndefined({ types }) }
+  return {
+    name,
+    methods: facts.sort((a, b) => (a.name < b.name ? -1 : 1)),
+    ...omitUndefined({ types, topics: listTopicNames(contract) })
+  }
 }
 
 /**
@@ -224,7 +231,10 @@ function describeFirstDifference(before: ContractSummary, after: ContractSummary
     const was = old.get(method.name)
     if (was === undefined) return `it has the new method ${method.name}`
     if (was.kind !== method.kind) return `${method.name} was a ${was.kind} and is a ${method.kind}`
-    if (was.route !== method.route) return `${method.name} has another HTTP route`
+    if (was.route !== method.route)
+      return was.route?.startsWith('topic ')
+        ? `${method.name} has another name or revision of its topic`
+        : `${method.name} has another HTTP route`
     if ((was.grpc === undefined) !== (method.grpc === undefined)) return `${method.name} has another protocol`
     const change = was.grpc && method.grpc && describeGrpcMethodChange(was.grpc, method.grpc, 'all')
     if (change !== undefined) return `in ${method.name}, ${change}`

@@ -18,10 +18,12 @@ import type {
 } from '@instar/simulator-runtime'
 import { diffDerivedUpgrade, type ContractDiffLine } from '@instar/simulator-runtime/derive'
 import { compileInPlaceCode } from '@instar/simulator-runtime/shapes'
+import { listCallableMethods } from '@instar/simulator-runtime/topics'
 import { type CollectionsSummary, summarizeCollections } from './collection-facts.js'
 import { compareContracts, type ContractSummary, summarizeContract } from './contract-facts.js'
 import { assertGrpcChangesHandled } from './grpc-upgrade.js'
 import { extractProgramMetadata, type ProgramMetadata } from './program-metadata.js'
+import { assertTopicsAreConverted, assertValidTopics } from './topic-facts.js'
 import { hashTransform } from './transform-hash.js'
 
 /** Metadata about the class or upgrade that a module exports. The upgrade descriptor is built from it. */
@@ -159,6 +161,7 @@ export function extractModuleMetadata(exported: unknown): ModuleMetadata {
   const { future, past } = keepsContract && convertsNoCalls(upgrade) ? ({} as typeof upgrade) : upgrade
   const refused = Object.keys(past?.disallow ?? {})
   assertGrpcChangesHandled(from, to.contract, upgrade)
+  if (!keepsContract || (future ?? past) !== undefined) assertTopicsAreConverted(from, to.contract, upgrade)
   return {
     kind: 'upgrade',
     newClass: contract.name,
@@ -333,7 +336,9 @@ function inspectClass({
   if (contract === undefined) throw new TypeError('the class has no contract')
   if (program !== undefined && 'collections' in program)
     throw new TypeError('a program keeps its data in files, so it cannot have `collections`: remove them')
-  const misplaced = Object.entries(contract.methods).find(
+  assertValidTopics(contract, program)
+  const callable = listCallableMethods(contract)
+  const misplaced = callable.find(
     ([, { grpc }]) => (grpc !== undefined) !== (program?.endpoints?.['port']?.kind === 'grpc')
   )
   if (misplaced !== undefined)
@@ -342,7 +347,7 @@ function inspectClass({
         ? `its main endpoint has the kind grpc, but ${misplaced[0]} is no gRPC method: remove it from the contract`
         : `the gRPC method ${misplaced[0]} needs a program (defineProgram) whose endpoint \`port\` has the kind grpc`
     )
-  assertImplements(contract, implementation, {})
+  assertImplements({ ...contract, methods: Object.fromEntries(callable) }, implementation, {})
   if (onMembersChanged !== undefined && (contract.methods[onMembersChanged]?.kind ?? 'query') === 'query')
     throw new TypeError(
       `its \`onMembersChanged\` must name a command or flow of ${contract.name}, not ${onMembersChanged}`

@@ -2,8 +2,10 @@
 
 import { once } from 'node:events'
 import { pathToFileURL } from 'node:url'
-import type { ClassDefinition, Contract, UpgradeDefinition } from '@instar/simulator-runtime'
+import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
+import { contractOfDefinition } from '@instar/simulator-runtime/topics'
 import { describeFailureOfConfinedCode, lockDown } from '@instar/sandbox/confinement'
+import { compareCodecs } from './compare-codecs.js'
 import type { ValidatorDifference } from './compare-details.js'
 import { compareValidators } from './compare-validators.js'
 
@@ -22,16 +24,13 @@ export interface ValidatorReply {
 type Definition = ClassDefinition | UpgradeDefinition
 
 const load = async (path: string) => ((await import(pathToFileURL(path).href)) as { default: Definition }).default
-const contractOf = (definition: Definition): Contract =>
-  (definition.instar === 'class' ? definition : definition.to).contract
 
 async function compare({ published, module, isUpgrade }: ValidatorRequest): Promise<ValidatorReply> {
   const definition = await load(module)
   const upgrade = isUpgrade && definition.instar === 'upgrade' ? definition : undefined
-  const ofPublished =
-    published === undefined
-      ? []
-      : await compareValidators(contractOf(await load(published)), upgrade?.from ?? contractOf(definition))
+  const old = published === undefined ? undefined : contractOfDefinition(await load(published))
+  const served = upgrade?.from ?? contractOfDefinition(definition)
+  const ofPublished = old ? [...(await compareValidators(old, served)), ...(await compareCodecs(old, served))] : []
   const declared = upgrade?.derivation?.declared
   const ofUpgrade = upgrade && declared ? await compareValidators(upgrade.from, upgrade.to.contract, declared) : []
   return { differences: [...ofPublished, ...ofUpgrade] }

@@ -63,6 +63,11 @@ export async function compareOutcomes(roots: readonly TopLevelTypePair[]): Promi
   return differences
 }
 
+/** Returns sample values of an old type that the new type accepts too. It runs the author's code. */
+export function listAgreedValues(link: ShapeLink): Promise<readonly unknown[]> {
+  return new OutcomeComparison().findAgreedValues(link.old, link)
+}
+
 class OutcomeComparison {
   /** The first disagreement of each kind, by link. */
   readonly disagreements = new Map<ShapeLink, Disagreement[]>()
@@ -178,7 +183,7 @@ function findContainerLink(link: ShapeLink): ShapeLink | undefined {
 }
 
 /** Whether two types differ at most in their details and in rules that are written as code. */
-function hasSameStructure(link: ShapeLink): boolean {
+export function hasSameStructure(link: ShapeLink): boolean {
   return listLinksRecursively(link).every(({ notes }) => notes.every(each => each.isInCode === true))
 }
 

@@ -189,6 +189,7 @@ function buildGenesisClassUpgrade(
     ...omitUndefined({
       contract,
       collections,
+      topics: facts.contract.topics,
       calls,
       uses,
       program: builtProgram?.program,

@@ -374,12 +374,13 @@ function buildClassUpgrade(built: BuiltClassUpgrade, stated: DescriptorSteps, in
     steps
   )
   assertUsesOnlySupportedFeatures(module.source, { ...change.fields, ...rollback }, before)
+  assertOldTopicsArePublished(built, before)
   const drops = [...new Set([...(change.drops ?? []), ...(init.drops ?? [])])]
   return {
     ...change.fields,
     bundle,
     entry,
-    ...omitUndefined({ uses, collections: collections?.hash }),
+    ...omitUndefined({ uses, collections: collections?.hash, topics: module.facts.contract.topics }),
     // Callers rely on the current durability, so keep it unless the author chooses another one.
     durability: init.durability ?? (inherited ?? before)?.durability ?? 'os',
     ...rollback,
@@ -401,6 +402,18 @@ function buildClassUpgrade(built: BuiltClassUpgrade, stated: DescriptorSteps, in
       ...omitUndefined({ notAfter: toIsoExpiry(init.nowMs + (init.retireBy ?? Infinity)) })
     }
   }
+}
+
+/** Without a published topic, the old nodes cannot ask their peers for conversions, and the new nodes would send no envelope. */
+function assertOldTopicsArePublished(
+  { module, change, sourceVersion }: BuiltClassUpgrade,
+  before: ClassUpgrade | undefined
+): void {
+  const topic = module.facts.oldContract?.topics?.find(each => before?.topics?.includes(each) !== true)
+  if (topic !== undefined && !change.fields.compatible)
+    throw createBadInputError(
+      `${module.source} converts the topic ${topic}, which version ${sourceVersion} does not declare: first release the old program with a module that declares it.`
+    )
 }
 
 /**

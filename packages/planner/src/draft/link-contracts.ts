@@ -106,7 +106,8 @@ export function resolveCalledContracts(
         .map(version => ({ version, mended: facts }))
     : []
   const simulations = [...own, ...listed]
-    .filter(({ version }) => version > lowestServed)
+    // The converters of topics outlive the retirement of their contract.
+    .filter(({ version, mended }) => version > lowestServed || mended.oldContract?.topics !== undefined)
     .map(({ mended, ...place }) => ({ ...place, ...omitUndefined({ calls: find(mended.simulationCalls) }) }))
   return {
     ...upgrade,
