@@ -35,3 +35,5 @@ export {
 export { checkRelease, releaseHistoryCount, type ReleaseUnderCheck } from './release/check-release.js'
 export type { ReleaseFault, ReleaseVerdict } from './release/release-checker.js'
 export { sampleStoredData, type StoredSamples } from './stored-samples.js'
+export { checkTopics, describeCheckedTopics, type CheckTopicsInit } from './topics/check-topics.js'
+export type { TopicCheckOptions, TopicsVerdict } from './topics/topic-checker.js'

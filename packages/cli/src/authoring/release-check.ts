@@ -32,6 +32,7 @@ export interface ReleaseCheckSummary {
 
 /** The check may add ten seconds to a release. The rest is for ending its processes and deleting their files. */
 const checkTimeMs = 9000
+const releaseMessageCount = 200
 const namesMax = 5
 const shownStepsMax = 12
 const exampleLengthMax = 200
@@ -48,7 +49,7 @@ interface CheckedUpgrade {
 type Outcome = ReleaseVerdict & { readonly isRecorded?: true }
 
 /**
- * Checks each upgrade of a class in a release, within ten seconds in all. Programs and new classes are not checked.
+ * Checks each upgrade of a class in a release, within ten seconds in all. Of a program, only the topics are checked.
  *
  * @param out the folder of the proposal, which may hold the record of a longer check
  * @throws InstarError `UpgradeCheckFailed` if the release loses data, or has a crash that the running version does not have
@@ -59,8 +60,14 @@ export async function checkReleaseDraft(
   out: string,
   io: Io
 ): Promise<ReleaseCheckSummary> {
-  const upgrades = await listCheckedUpgrades(draft, published)
+  const all = await listCheckedUpgrades(draft, published)
   const [lines, warnings]: [string[], string[]] = [[], []]
+  for (const each of all.filter(({ upgrade }) => upgrade.program !== undefined)) {
+    const summary = await checkReleasedTopics(each, draft.descriptor.version, io.cwd)
+    lines.push(...summary.lines)
+    warnings.push(...summary.warnings)
+  }
+  const upgrades = all.filter(({ upgrade }) => upgrade.program === undefined)
   if (upgrades.length === 0) return { lines, warnings }
   const outcomes = await checkUpgrades(upgrades, out, io)
   const { releaseHistoryCount: planned } = await import('@instar/check')
@@ -90,13 +97,42 @@ export async function checkReleaseDraft(
   return { lines, warnings }
 }
 
+async function checkReleasedTopics(
+  { upgrade, module, running, from }: CheckedUpgrade,
+  version: number,
+  cwd: string
+): Promise<ReleaseCheckSummary> {
+  // A release of only the program's files reuses the published module.
+  if (running?.bundle === upgrade.bundle) return { lines: [], warnings: [] }
+  const warn = (obstacle: string) => ({
+    lines: [],
+    warnings: [`The topics could not be checked: ${toClause(obstacle)}.`]
+  })
+  if (running === undefined) return warn('your peer lacks the code of the running version')
+  const { checkTopics, describeCheckedTopics } = await import('@instar/check')
+  const folder = createTemporaryFolder('instar-check-')
+  try {
+    const { modules, specifications } = await writeModules(running, module, folder, cwd)
+    const keepsContract = upgrade.compatible || upgrade.adds !== undefined
+    // The seed is fixed, so that a release gets the same verdict each time.
+    const options = { seed: 1, messages: releaseMessageCount, timeMs: checkTimeMs, keepsContract }
+    const verdict = await checkTopics({ versions: modules, specifications, ...options })
+    const { fault, obstacle } = verdict
+    if (fault !== undefined) throw createRefusal({ ...fault, steps: [] }, module.source, [from, version])
+    if (obstacle !== undefined) return warn(obstacle)
+    return { lines: describeCheckedTopics(verdict, [from, version]).map(line => `Checked ${line}`), warnings: [] }
+  } finally {
+    await rm(folder, { recursive: true, force: true })
+  }
+}
+
 async function listCheckedUpgrades(
   { descriptor, modules }: ReleaseDraft,
   published: PlannerContext['published']
 ): Promise<CheckedUpgrade[]> {
   const found = new Map<string, CheckedUpgrade>()
   for (const [i, upgrade] of descriptor.classes.entries()) {
-    if (upgrade.oldClass === undefined || upgrade.program !== undefined) continue
+    if (upgrade.oldClass === undefined || (upgrade.program !== undefined && upgrade.topics === undefined)) continue
     const from = sourceVersionOf(upgrade, descriptor.version)
     const running = (await maybeLoadPublishedClass({ published }, upgrade.oldClass, from))?.built
     const key = JSON.stringify([running?.bundle ?? from, upgrade.bundle, toTerms(upgrade)])
@@ -183,7 +219,11 @@ function toClause(text: string): string {
 }
 
 /** @param versions the numbers that the network gives the two versions, which the check calls 1 and 2 */
-function createRefusal(fault: ReleaseFault, source: string, versions: readonly [number, number]): InstarError {
+function createRefusal(
+  fault: Omit<ReleaseFault, 'kind'>,
+  source: string,
+  versions: readonly [number, number]
+): InstarError {
   const renumber = (text: string): string =>
     text.replace(
       /(?<=\bversion |\bv(?=[12]\.[a-z_$])|^(?:upgrade to|roll back to|introduce|withdraw|retire) )[12]\b/gi,
@@ -196,7 +236,7 @@ function createRefusal(fault: ReleaseFault, source: string, versions: readonly [
     renumber(text.charAt(0).toUpperCase() + text.slice(1)).replace(/\.?$/, '.'),
     ...(expected === undefined ? [] : [`  expected  ${expected}`]),
     ...(actual === undefined ? [] : [`  actual    ${actual}`]),
-    'These steps reproduce it, and so does this command with --dry-run:',
+    ...(steps.length === 0 ? [] : ['These steps reproduce it, and so does this command with --dry-run:']),
     ...(omitted > 0 ? [`  (${formatCount(omitted, 'earlier step')}, which --json lists)`] : []),
     ...steps.slice(-shownStepsMax).map(step => `  ${renumber(step)}`),
     renumber(remedy),

@@ -1,7 +1,8 @@
+import { randomInt } from 'node:crypto'
 import { rm } from 'node:fs/promises'
 import { relative, resolve, join } from 'node:path'
-import type { CheckGap, CheckReport, CheckUpgradeInit } from '@instar/check'
-import { InstarError, omitUndefined } from '@instar/formats'
+import type { CheckBudget, CheckGap, CheckReport, CheckUpgradeInit, TopicsVerdict } from '@instar/check'
+import { InstarError, omitUndefined, stripFullStop } from '@instar/formats'
 import { createTemporaryFolder, instarVersion } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'
 import { inspectClassBundle } from '../authoring/build-class.js'
@@ -35,7 +36,7 @@ export function addUpgradeCheckCommand(upgrade: CliCommand): void {
     .argument('[upgrades...]', 'all later upgrade modules, in order')
     .summary('test an upgrade with random calls and failures')
     .description(
-      'Tests your upgrade before you publish it. The command runs random histories. A history is a sequence of calls to all versions, with upgrades, crashes and restarts in between. Each result is compared with the result that the class of the called version returns. Patches, extensions and derived upgrades need no specification for this. If a result is wrong, the command shows the shortest history that produces it. The command saves the result next to the proposal. Signers see that result when they run instar proposal sign. The tested code has no access to the network, the environment, or other files. The report lists any attempted access.'
+      'Tests your upgrade before you publish it. The command runs random histories. A history is a sequence of calls to all versions, with upgrades, crashes and restarts in between. Each result is compared with the result that the class of the called version returns. Patches, extensions and derived upgrades need no specification for this. If a result is wrong, the command shows the shortest history that produces it. The command saves the result next to the proposal. Signers see that result when they run instar proposal sign. The tested code has no access to the network, the environment, or other files. The report lists any attempted access. For a program, the command tests only the codecs and converters of its topics, with one generated message for each history.'
     )
     .option(
       '--specification <file>',
@@ -81,6 +82,10 @@ export function addUpgradeCheckCommand(upgrade: CliCommand): void {
           signal: stopped.signal
         })
         page?.clear()
+        if ('verdict' in checked) {
+          await printTopicsVerdict(checked, io)
+          return
+        }
         // If the seed includes a `path`, the command has repeated only one generated test. That does not test the whole upgrade, so write
         // no record of a check for the signers.
         if (options.seed?.path === undefined) {
@@ -145,6 +150,28 @@ async function printReport({ report, bundles, specifications }: CheckedModules, 
   if (!report.passed) throw new CommandRefusedError('No history ran: raise --histories or --budget.')
 }
 
+async function printTopicsVerdict({ verdict, bundles, seed }: CheckedTopics, io: Io): Promise<void> {
+  const { describeCheckedTopics } = await import('@instar/check')
+  const { fault, obstacle } = verdict
+  if (obstacle !== undefined)
+    throw new InstarError('BadInput', `The topics cannot be checked: ${stripFullStop(obstacle)}.`)
+  const versions = bundles.map((_, i) => i + 1)
+  io.result({ passed: fault === undefined, ...verdict, seed, bundles }, () => [
+    ...describeCheckedTopics(verdict, versions),
+    ...(fault === undefined
+      ? [`The topics have passed, with the seed ${seed}. The check tests no routes and no migrations of a program.`]
+      : [`Failed: ${fault.text}.`, fault.remedy])
+  ])
+  if (fault !== undefined)
+    throw new CommandRefusedError(`The upgrade is wrong. To repeat this check, add --seed ${seed}.`)
+}
+
+interface CheckedTopics {
+  readonly verdict: TopicsVerdict
+  readonly bundles: readonly string[]
+  readonly seed: number
+}
+
 interface CheckedModules {
   readonly report: CheckReport
   readonly bundles: readonly string[]
@@ -159,10 +186,10 @@ interface CheckedModules {
 async function checkModules(
   entries: readonly string[],
   specifications: readonly string[],
-  init: Omit<CheckUpgradeInit, 'versions' | 'specifications'>
-): Promise<CheckedModules> {
-  const { buildSpecification, mayHaveAssets, writeBundle } = await import('@instar/bundler')
-  const { checkUpgrade } = await import('@instar/check')
+  init: Omit<CheckUpgradeInit, 'versions' | 'specifications' | 'budget'> & { readonly budget: Required<CheckBudget> }
+): Promise<CheckedModules | CheckedTopics> {
+  const { buildSpecification, inspectModule, mayHaveAssets, writeBundle } = await import('@instar/bundler')
+  const { checkTopics, checkUpgrade } = await import('@instar/check')
   const folder = createTemporaryFolder('instar-check-')
   try {
     const built = []
@@ -174,12 +201,28 @@ async function checkModules(
       const released = mayHaveAssets(bundle)
         ? await inspectClassBundle(bundle, entry).catch(() => undefined)
         : undefined
-      built.push({ id: (released?.built ?? bundle).bundle, path: join(folder, String(i), 'files', bundle.entry) })
+      built.push({
+        bundle,
+        id: (released?.built ?? bundle).bundle,
+        path: join(folder, String(i), 'files', bundle.entry)
+      })
     }
     const modules = specifications.map((_, i) => join(folder, `specification-${i}.mjs`))
     for (const [i, file] of specifications.entries()) await buildSpecification(file, modules[i] ?? '')
-    const report = await checkUpgrade({ ...init, versions: built.map(each => each.path), specifications: modules })
-    return { report, bundles: built.map(each => each.id), specifications }
+    const [paths, bundles] = [
+      { versions: built.map(each => each.path), specifications: modules },
+      built.map(each => each.id)
+    ]
+    // If the first module fails to load, continue, because the check of classes explains that.
+    const first = await inspectModule(paths.versions[0] ?? '').catch(() => undefined)
+    const later = []
+    for (const [i, { bundle }] of first?.program === undefined ? [] : [...built.entries()].slice(1))
+      later.push(await inspectClassBundle(bundle, entries[i] ?? ''))
+    if (later.every(each => each.facts.contract.topics === undefined))
+      return { report: await checkUpgrade({ ...init, ...paths }), bundles, specifications }
+    const { seed = randomInt(2 ** 31), budget, signal } = init
+    const verdict = await checkTopics({ ...paths, seed, messages: budget.histories, timeMs: budget.timeMs, signal })
+    return { verdict, bundles, seed }
   } catch (error) {
     if (!(error instanceof TypeError)) throw error
     // The checker throws a TypeError for mistakes of the author, such as a missing generator or modules in the wrong order.
