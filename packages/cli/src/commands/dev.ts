@@ -19,7 +19,12 @@ export function addDevCommand(program: CliCommand): void {
       createIntegerRangeParser(1, 9),
       1
     )
-    .option('--port <number>', 'the peers serve HTTP on free ports, starting at this number', parsePort, 7700)
+    .option(
+      '--port <number>',
+      "the peers serve HTTP on free ports, starting at this number; a program's direct endpoints start 200 higher",
+      parsePort,
+      7700
+    )
     .addOption(
       new Option('--inspect [port]', 'let a debugger attach to each peer, on free ports, starting at this number')
         .preset('9229')

@@ -9,7 +9,15 @@ import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { basename, join, resolve } from 'node:path'
 import { compareCollections, compareContracts } from '@instar/bundler'
-import { InstarError, invariant, listChannelUpgradePath, stableChannel, toPeerName } from '@instar/formats'
+import {
+  endpointsOf,
+  InstarError,
+  invariant,
+  isDirectEndpoint,
+  listChannelUpgradePath,
+  stableChannel,
+  toPeerName
+} from '@instar/formats'
 import { dataPaths } from '@instar/node/control'
 import {
   assertNoDroppedOptions,
@@ -26,6 +34,7 @@ import type { ControlClient } from '../control/control-client.js'
 import type { Io } from '../io.js'
 import { runInstar } from '../local/local-peer.js'
 import { parseEnvFile, readTextFileOrStdin } from '../options/env-file.js'
+import { toSettingKey } from '../settings/setting-keys.js'
 import { submitDocuments } from '../signing/publish-proposals.js'
 import { signProposalWithKeystore } from '../signing/sign-proposal.js'
 import { requireOnlineKeys } from '../trust/keystore.js'
@@ -107,7 +116,11 @@ export class DevNetwork {
       this.peers.push(peer)
       await mkdir(place.data, { recursive: true, mode: 0o700 })
       if (i === 0) await genesis.write(place.data, join(directory, 'keys'), 'unencrypted')
-      await writeFile(dataPaths(place.data).serviceConfig, JSON.stringify(this.#config), { mode: 0o600 })
+      const bindings = Object.entries(place.endpoints).map(
+        ([name, port]) => [toSettingKey('endpoint', name), `${port}`] as const
+      )
+      const values = { ...Object.fromEntries(bindings), ...this.#config }
+      await writeFile(dataPaths(place.data).serviceConfig, JSON.stringify(values), { mode: 0o600 })
       this.#logFollowerStops.push(followPeerLog(place.data, output => onOutput(peer, output)))
     }
     for (const group of [this.peers.slice(0, 1), this.peers.slice(1)])
@@ -291,12 +304,16 @@ async function allocatePeerSetups(classes: BuiltDevModules['classes'], init: Dev
     throw new InstarError('BadInput', `No port from ${from} on is free on 127.0.0.1: choose another one.`)
   }
   const places: DevPeerSetup[] = []
-  for (const [i, { facts }] of classes.entries())
+  for (const [i, { facts, builtProgram }] of classes.entries())
     for (let count = i === 0 ? init.peers : 1; count > 0; count--) {
       const name = `${toPeerName(facts.newClass.slice(0, 24))}-${places.length + 1}`
       const inspect = init.inspect && (await take(init.inspect))
       const ports = { http: await take(init.port), peers: await take(init.port + 100), inspect }
-      places.push({ name, className: facts.newClass, data: join(init.directory, name), ports })
+      // The copies of a program connect to each other at these endpoints. So their ports must differ, and be known before the start.
+      const endpoints: Record<string, number> = {}
+      for (const each of builtProgram ? endpointsOf(builtProgram.program).filter(isDirectEndpoint) : [])
+        endpoints[each.name] = await take(init.port + 200)
+      places.push({ name, className: facts.newClass, data: join(init.directory, name), ports, endpoints })
     }
   return places
 }

@@ -9,6 +9,8 @@ export interface DevPeerSetup {
   readonly className: string
   readonly data: string
   readonly ports: { readonly http: number; readonly peers: number; readonly inspect: number | undefined }
+  /** The port of each `direct` and `udp` endpoint of a program, by the endpoint's name. */
+  readonly endpoints: Readonly<Record<string, number>>
 }
 
 const pollIntervalMs = 50
@@ -68,7 +70,7 @@ export class DevPeer extends LocalPeer {
     await this.#waitForVersion(
       version,
       'run',
-      ({ running, host }) => running.version === version && host.pid !== undefined
+      ({ running, host }) => running.version === version && (host.pid !== undefined || host.isIdle === true)
     )
   }
 

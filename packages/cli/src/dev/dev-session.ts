@@ -256,10 +256,11 @@ class DevScreen {
     io.result({ type: 'ready', peers, dashboard, upgrade: network.upgrade, pages: network.pages }, () => [
       '',
       io.table(
-        ['PEER', 'RUNS', 'HTTP', 'DEBUGGER'],
+        ['PEER', 'RUNS', 'HTTP', 'ENDPOINTS', 'DEBUGGER'],
         network.peers.map(peer => {
-          const { http, inspect = '' } = toRecord(peer)
-          return [this.#formatPeerName(network, peer), formatPeerState(peer), http, inspect]
+          const { http, endpoints, inspect = '' } = toRecord(peer)
+          const direct = Object.entries(endpoints).map(([name, port]) => `${name} 127.0.0.1:${port}`)
+          return [this.#formatPeerName(network, peer), formatPeerState(peer), http, direct.join(', '), inspect]
         })
       ),
       '',
@@ -332,7 +333,15 @@ function formatPeerState({ running, version }: DevPeer): string {
   return running ? `v${version}` : 'down'
 }
 
-function toRecord({ place: { name, data, ports }, running, version }: DevPeer) {
+function toRecord({ place: { name, data, ports, endpoints }, running, version }: DevPeer) {
   const inspect = ports.inspect === undefined ? undefined : `127.0.0.1:${ports.inspect}`
-  return { name, data, running, version, http: `http://127.0.0.1:${ports.http}`, ...omitUndefined({ inspect }) }
+  return {
+    name,
+    data,
+    running,
+    version,
+    http: `http://127.0.0.1:${ports.http}`,
+    endpoints,
+    ...omitUndefined({ inspect })
+  }
 }

@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, watch, writeFileSync, type FSWatcher } from 'node:fs'
+import { existsSync, mkdirSync, statSync, watch, writeFileSync, type FSWatcher } from 'node:fs'
 import { dirname, join, sep } from 'node:path'
 import {
   buildBundle,
@@ -40,7 +40,7 @@ interface SourceWatcherInit {
 /** An editor can save a file in several steps. The build begins when no file has changed for this long. */
 const debounceMs = 15
 
-/** Builds the author's modules, and watches their assets and all files that they import, except installed packages. */
+/** Builds the author's modules, and watches their assets, their programs' files and all files that they import, except installed packages. */
 export class SourceWatcher {
   readonly #init: SourceWatcherInit
   readonly #modules: readonly WatchedModule[]
@@ -86,6 +86,11 @@ export class SourceWatcher {
     // Always build the assets (the files of web pages) in debug mode, because they run in a browser, which always has a debugger.
     const assets = { forDebugger: true, onSource, onFolder: (path: string) => this.#watchAssets(path) }
     const next = await toBuiltClass(code, entry, copy, facts, assets)
+    for (const { source, manifest } of next.builtProgram?.bundles ?? []) {
+      if (!statSync(source).isDirectory()) continue
+      this.#watchAssets(source)
+      for (const { path } of manifest.files) this.#watch(join(source, path))
+    }
     const isSame = next.built.bundle === last?.built.bundle
     module.last = isSame && isSameJson(next.builtProgram?.program, last.builtProgram?.program) ? last : next
     module.lastCode = code.bundle
