@@ -17,6 +17,7 @@ import { peerSuite } from './peer/suite.js'
 import { rpcSuite } from './rpc/suite.js'
 import { spreadSuite } from './spread/suite.js'
 import { switchSuite } from './switch/suite.js'
+import { topicsSuite } from './topics/suite.js'
 import { watchSuite } from './watch/suite.js'
 import type { BenchmarkSuite } from './suite.js'
 
@@ -24,6 +25,7 @@ const suites: readonly BenchmarkSuite[] = [
   rpcSuite,
   httpSuite,
   watchSuite,
+  topicsSuite,
   collectionsSuite,
   conversionSuite,
   peerSuite,
