@@ -15,10 +15,10 @@ test('the index links to every page', () => {
   expect(guidePaths.filter(page => !index.includes(`](${page.slice('docs/'.length)})`))).toEqual([])
 })
 
-test('the README and the index lead each of three readers to the same tutorial', () => {
+test('the README and the index lead each of four readers to the same tutorial', () => {
   const tutorialsOf = (page: string) =>
     readRepositoryFile(page).match(/(?<=^\| [^|]+ \| \[[^\]]+\]\((?:docs\/)?)start\/[\w-]+/gm)
-  expect(tutorialsOf('README.md')).toEqual(['start/gitea', 'start/board', 'start/first-network'])
+  expect(tutorialsOf('README.md')).toEqual(['start/gitea', 'start/board', 'start/libp2p', 'start/first-network'])
   expect(tutorialsOf('docs/README.md')).toEqual(tutorialsOf('README.md'))
 })
 

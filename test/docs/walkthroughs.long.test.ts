@@ -3,6 +3,7 @@
 import { cp, readFile, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { reserveFreePort } from '../fixtures/free-port.js'
 import { needs } from '../fixtures/needs.js'
 import { createFolder, follow } from './walkthroughs.js'
 
@@ -25,6 +26,15 @@ test('the notes service is adopted and upgraded', async () => {
 test('three Python nodes see the same price in mixed mode and after a rollback', needs('python3'), async () => {
   expect(await follow(await read('start/prices.md'), await createFolder(), clone)).toMatchObject({ floor: 1 })
 })
+
+test(
+  'two nodes of a libp2p application read each other through an upgrade and a rollback',
+  { timeout: 300_000 },
+  async () => {
+    const page = (await read('start/libp2p.md')).replaceAll('4001', String(await reserveFreePort()))
+    expect(await follow(page, await createFolder(), clone)).toMatchObject({ floor: 1 })
+  }
+)
 
 test.for(['patch', 'twin', 'migration'])('the recipe for a %s upgrades the chat service', async recipe => {
   const folder = await createFolder()
