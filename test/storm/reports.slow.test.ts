@@ -252,6 +252,7 @@ describe('a peer that has run a beta, and has returned to stable', () => {
     expect(end).toMatchObject({
       words: expect.stringContaining('committed at 1 of 2 live peers in stable') as unknown,
       leftBehind: [id],
+      error: expect.stringContaining(`${shortenPeerId(id)} cannot install version 3`) as unknown,
       notes: [expect.stringMatching(`does not reach ${shortenPeerId(id)}.*--channel stable --reads 2`)]
     })
     expect(shown.peers.map(each => each.peer)).not.toContain(id)
@@ -261,7 +262,7 @@ describe('a peer that has run a beta, and has returned to stable', () => {
     const { world } = await runStormSteps(['stable', 'beta'], [...steps, { does: 'leave', at: 1, thenMs }])
     const { end } = readEnding(world)
     expect(end).toMatchObject({ silent: 0, leftBehind: [world.peers[1]!.id] })
-    expect(end?.words).toContain('1 of 1 live peers')
+    expect([end?.words, end?.error]).toEqual([expect.stringContaining('1 of 1 live peers'), undefined])
   })
 
   it('is listed in the plan, the roll-out, the overview and the explanation', async () => {

@@ -8,7 +8,8 @@ export const exitCodes = {
   usage: [2, 'an option, an argument or an input file is wrong; nothing was changed'],
   unreachable: [3, 'the peer is not running, or an operation timed out'],
   refused: [4, 'refused by a rule, the network, the called object, or your own answer to a question'],
-  unsigned: [5, 'more signatures are needed, so the change is not in force yet']
+  unsigned: [5, 'more signatures are needed, so the change is not in force yet'],
+  leftBehind: [6, 'the release is published and committed, but a live member has no upgrade path to it']
 } as const satisfies Record<string, readonly [number, string]>
 
 const usageErrorCodes = new Set(['BadInput', 'BadConfig', 'BadTicket', 'InvalidInput'])
@@ -31,6 +32,7 @@ const refusedErrorCodes = new Set([
 export function errorToExitCode(thrown: unknown): number {
   if (thrown instanceof CommanderError) return thrown.exitCode === 0 ? exitCodes.done[0] : exitCodes.usage[0]
   if (thrown instanceof SignaturesNeededError) return exitCodes.unsigned[0]
+  if (thrown instanceof MembersLeftBehindError) return exitCodes.leftBehind[0]
   if (thrown instanceof CommandRefusedError) return exitCodes.refused[0]
   if (!(thrown instanceof InstarError) && !(thrown instanceof CallError)) return exitCodes.failed[0]
   if (usageErrorCodes.has(thrown.code)) return exitCodes.usage[0]
@@ -48,6 +50,12 @@ export class CommandRefusedError extends Error {
 export class SignaturesNeededError extends Error {
   override readonly name = 'SignaturesNeeded'
   readonly code = 'SignaturesNeeded'
+}
+
+/** Thrown at the end of a roll-out that cannot reach a live member of its channels, such as one that has left a beta. */
+export class MembersLeftBehindError extends Error {
+  override readonly name = 'MembersLeftBehind'
+  readonly code = 'MembersLeftBehind'
 }
 
 /**

@@ -25,7 +25,7 @@ import {
   type RollOutBlocker
 } from '@instar/planner'
 import { retryAcrossPeerRestarts, withControlClient } from '../control/connect.js'
-import { CheckFailedError } from '../exit-code.js'
+import { CheckFailedError, MembersLeftBehindError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { PeerCommandOptions } from '../options/global.js'
 import { summariseRehearsalCoverage } from '../output/coverage-text.js'
@@ -42,6 +42,7 @@ export function waitBeforeNextStatusPoll(status: PeerStatus): Promise<void> {
  * Prints the roll-out progress of the newest version in `log`. Returns once every live peer has either committed that version or is waiting
  * for its operator's consent.
  * @throws CheckFailedError if the roll-out cannot finish. The error names the peer, its problem and the command to run next
+ * @throws MembersLeftBehindError if it has finished without a live member that has no upgrade path
  */
 export async function followRollOut(log: VersionLog, options: PeerCommandOptions, io: Io): Promise<void> {
   io.line('Following the roll-out. It continues if you press Ctrl-C.')
@@ -96,7 +97,7 @@ async function pollUntilRollOutEnds(
     if (!listAllMembers(status).some(each => each.reachable))
       throw new InstarError('Unreachable', `No member responds any more: see instar status ${version} at one of them.`)
     if (tally.end !== undefined && blocker === undefined) {
-      const { words, notes = [], ...details } = tally.end
+      const { words, notes = [], error, ...details } = tally.end
       const peers = listLiveRollOutParticipants(log, status, version)
       const [differences, coverage] = await Promise.all([
         describeReplayDifferences(peers, version, options, io),
@@ -112,6 +113,7 @@ async function pollUntilRollOutEnds(
         differences.map(each => io.style('yellow', each)),
         asking.length === 0 ? [] : io.style('yellow', consentNote)
       ])
+      if (error !== undefined) throw new MembersLeftBehindError(error)
       return
     }
     await waitBeforeNextStatusPoll(status)
@@ -134,6 +136,8 @@ export interface RollOutTally {
     readonly leftBehind?: readonly string[]
     /** Sentences that name those members, with the remedy. */
     readonly notes?: readonly string[]
+    /** Set if one of those members is live. */
+    readonly error?: string
   }
 }
 
@@ -151,7 +155,8 @@ export function tallyServiceRollOut(
   const leftIds = new Set(left.map(each => each.peer))
   const shown =
     left.length === 0 ? rollOut : { ...rollOut, peers: rollOut.peers.filter(each => !leftIds.has(each.peer)) }
-  const peers = live.length + left.filter(each => each.reachable).length
+  const liveLeft = left.filter(each => each.reachable).map(each => each.peer)
+  const peers = live.length + liveLeft.length
   const pending = listPendingPeers(log, status, version)
   const committed = live.length - pending.length
   const askers = new Set(asking)
@@ -168,7 +173,10 @@ export function tallyServiceRollOut(
       : `is committed at ${committed} of ${peers} live peers`
   const words = `Version ${version} ${where}${of}.${later}${describeUntestedPeers(untested, committed)}`
   const missed = left.length > 0 && { leftBehind: [...leftIds], notes: describeLeftBehind(left, version) }
-  return { shown, committed, peers, end: { words, silent, untested, ...missed } }
+  const failed = liveLeft.length > 0 && {
+    error: `${formatShortPeerIds(liveLeft)} cannot install version ${version}: release again with --reads or --from.`
+  }
+  return { shown, committed, peers, end: { words, silent, untested, ...missed, ...failed } }
 }
 
 /** Names the members that a version does not reach, with one remedy for each channel and running version. */
