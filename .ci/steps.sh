@@ -55,6 +55,13 @@ tests() {
   step "$@" > >(tee --ignore-interrupts -a "$log") 2>&1 || true
 }
 
+# Makes the tests record their processor time, for `node scripts/cpu-times.mjs report JOB`.
+measure_cpu_times() {
+  export INSTAR_CPU_TIMES=$PWD/.cache/times/$1.jsonl
+  mkdir -p .cache/times
+  : > "$INSTAR_CPU_TIMES"
+}
+
 # Prints the last words of the report, and can fail the job. .ci/long replaces this function.
 verdict() { :; }
 

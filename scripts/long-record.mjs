@@ -1,28 +1,32 @@
-// The record with which .ci/long resumes. It holds the result of each test file, by the content of the clone and by the seed. All files
-// that git does not ignore count as content, because tests also run the documentation. Only .ci/long reads or writes a record.
+// The record with which .ci/long resumes. It holds the result of each test file, by the seed and by the inputs of that file
+// (test-inputs.mjs). The inputs that all tests share select the record, and each result names the others. Only .ci/long uses a record.
 //
 //   node scripts/long-record.mjs path MODE       prints the path of the record for this content, which then goes into INSTAR_RECORD
 //   node scripts/long-record.mjs seed [WORD …]   prints the seed of a run with these arguments: INSTAR_SEED, the recorded one, or a new one
 //   node scripts/long-record.mjs pending FILE …  prints those files that have not passed with INSTAR_SEED
 //   node scripts/long-record.mjs verdict FILE …  prints the result of all runs together, and fails unless each file has passed
+//   node scripts/long-record.mjs export FILE     writes the record to a file, for another clone
+//   node scripts/long-record.mjs import FILE     adds the results in such a file to the record
 //
 // The default export is the reporter for vitest that writes the results.
 
-import { execFileSync } from 'node:child_process'
-import { createHash, randomInt } from 'node:crypto'
-import { appendFileSync, existsSync, mkdirSync, readFileSync, statSync } from 'node:fs'
+import { randomInt } from 'node:crypto'
+import { appendFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { basename, dirname, relative, resolve } from 'node:path'
+import { createTestHasher, hashSharedInputs } from './test-inputs.mjs'
 
 const { INSTAR_RECORD: record, INSTAR_SEED: seed, INSTAR_REQUIRE_TOOLS: requiresTools } = process.env
 
 const actions = {
   path(mode) {
     // A run that skips the tests of missing tools proves less, so it has a record of its own.
-    console.log(resolve('.cache/long', `${hashContent()}-${mode}${requiresTools === '1' ? '' : '-with-skips'}.jsonl`))
+    console.log(
+      resolve('.cache/long', `${hashSharedInputs()}-${mode}${requiresTools === '1' ? '' : '-with-skips'}.jsonl`)
+    )
   },
 
   seed(...selection) {
-    const recorded = readEntries().findLast(entry => entry.file === undefined)?.seed
+    const recorded = findRecordedSeed(readEntries())
     const chosen = seed || (recorded ?? String(randomInt(2 ** 30)))
     // A replay of some files with another seed must not make the whole job begin again.
     if (recorded === undefined || selection.length === 0) append({ seed: chosen })
@@ -39,12 +43,34 @@ const actions = {
     const counts = `${passed.length} of ${files.length} files have passed with seed ${seed}`
     if (passed.length === files.length) return console.log(`PASSED: ${counts}.`)
     const next = hasChanged()
-      ? 'The clone has changed during this run, so the next run begins again.'
+      ? 'The code has changed during this run, so the next run begins again.'
       : 'Repeat the command to continue.'
     console.log(
       `${failed.length > 0 ? 'FAILED' : 'UNFINISHED'}: ${counts}; failed: ${failed.length}, not finished: ${unfinished.length}. ${next}`
     )
     process.exitCode = 1
+  },
+
+  export(path) {
+    const entries = readEntries()
+    const recorded = findRecordedSeed(entries)
+    if (recorded === undefined) refuse('There is no record for this code yet: run .ci/long first.')
+    // A file that has not finished here must not cancel a pass in the other clone.
+    const results = selectLatest(entries, recorded).filter(each => each.result !== 'unfinished')
+    const lines = [{ record: basename(record), seed: recorded }, ...results].map(each => `${JSON.stringify(each)}\n`)
+    writeFileSync(path, lines.join(''))
+    console.log(`Wrote ${results.length} results with seed ${recorded} to ${path}.`)
+  },
+
+  import(path) {
+    const [head, ...results] = readEntries(path)
+    if (head?.record === undefined) refuse(`${path} is no exported record: write one with .ci/long --export.`)
+    if (head.record !== basename(record))
+      refuse(
+        `${path} belongs to other code or other options: check out its commit, and give both commands the same --full.`
+      )
+    for (const entry of [{ seed: head.seed }, ...results]) append(entry)
+    console.log(`Added ${results.length} results. The job continues with seed ${head.seed}.`)
   }
 }
 
@@ -55,6 +81,8 @@ export default class RecordResults {
   #lastEnded
   #errorsCount = 0
   #blamed = new Set()
+  /** The hash of each file's own inputs when the run began. */
+  #inputs = new Map()
 
   onInit(vitest) {
     this.#vitest = vitest
@@ -62,7 +90,11 @@ export default class RecordResults {
 
   /** A file that runs again loses its earlier pass, because this run may fail and then stop before the file ends. */
   onTestRunStart(specifications) {
-    for (const { moduleId } of specifications) append({ seed, file: relative('.', moduleId), result: 'unfinished' })
+    const hashTest = createTestHasher()
+    for (const { moduleId } of specifications) {
+      this.#inputs.set(moduleId, hashTest(moduleId))
+      append({ seed, file: relative('.', moduleId), inputs: this.#inputs.get(moduleId), result: 'unfinished' })
+    }
   }
 
   onTestModuleQueued({ moduleId }) {
@@ -74,7 +106,7 @@ export default class RecordResults {
     this.#recordUnhandledErrors()
     this.#running.delete(file)
     const hasPassed = ['passed', 'skipped'].includes(module.state()) && !this.#blamed.has(file)
-    writeResult(file, hasPassed ? 'passed' : 'failed')
+    this.#writeResult(file, hasPassed ? 'passed' : 'failed')
   }
 
   onTestRunEnd() {
@@ -88,41 +120,50 @@ export default class RecordResults {
     const suspects = this.#running.size > 0 ? [...this.#running] : (this.#lastEnded ?? [])
     for (const file of errors.flatMap(error => error?.VITEST_TEST_PATH ?? suspects)) {
       this.#blamed.add(file)
-      writeResult(file, 'failed')
+      this.#writeResult(file, 'failed')
     }
   }
-}
 
-/** Returns the latest result of each file, so a failure cancels an earlier pass. */
-function readResults(files) {
-  const entries = readEntries().filter(entry => entry.seed === seed)
-  const results = new Map(entries.map(({ file, result }) => [file, result]))
-  return files.map(file => ({ file, result: results.get(relative('.', file)) ?? 'unfinished' }))
-}
-
-function writeResult(file, result) {
-  if (!hasChanged()) append({ seed, file: relative('.', file), result })
-}
-
-/** Whether the clone was edited after the run began. A result is then valid for neither content. */
-function hasChanged() {
-  return !basename(record).startsWith(hashContent())
-}
-
-function hashContent() {
-  const list = ['ls-files', '-z', '--cached', '--others', '--exclude-standard']
-  const hash = createHash('sha256')
-  for (const file of execFileSync('git', list, { encoding: 'utf8', maxBuffer: Infinity }).split('\0').sort()) {
-    const stats = statSync(file, { throwIfNoEntry: false })
-    if (stats?.isFile()) hash.update(`${file}\0${stats.mode & 0o100} ${stats.size}\0`).update(readFileSync(file))
+  /** If an input was edited after the run began, the result is valid for neither content. */
+  #writeResult(file, result) {
+    const inputs = this.#inputs.get(file)
+    if (inputs === undefined || hasChanged() || createTestHasher()(file) !== inputs) return
+    append({ seed, file: relative('.', file), inputs, result })
   }
-  return hash.digest('hex').slice(0, 32)
+}
+
+function readResults(files) {
+  const [results, hashTest] = [selectLatest(readEntries(), seed), createTestHasher()]
+  return files.map(file => {
+    const [name, inputs] = [relative('.', file), hashTest(file)]
+    return { file, result: results.find(each => each.file === name && each.inputs === inputs)?.result ?? 'unfinished' }
+  })
+}
+
+/** Returns the latest result of each file and inputs, so a failure cancels an earlier pass. */
+function selectLatest(entries, wanted) {
+  const results = entries.filter(entry => entry.file !== undefined && entry.seed === wanted)
+  return [...new Map(results.map(entry => [`${entry.file} ${entry.inputs}`, entry])).values()]
+}
+
+function findRecordedSeed(entries) {
+  return entries.findLast(entry => entry.file === undefined)?.seed
+}
+
+/** Whether the inputs that all tests share were edited after the run began. */
+function hasChanged() {
+  return !basename(record).startsWith(hashSharedInputs())
 }
 
 /** Ignores a line that a full disk or a power cut has torn. */
-function readEntries() {
-  const lines = existsSync(record) ? readFileSync(record, 'utf8').match(/^\{.*\}$/gm) : undefined
+function readEntries(path = record) {
+  const lines = existsSync(path) ? readFileSync(path, 'utf8').match(/^\{.*\}$/gm) : undefined
   return (lines ?? []).map(line => JSON.parse(line))
+}
+
+function refuse(message) {
+  console.error(message)
+  process.exit(2)
 }
 
 function append(entry) {
@@ -132,9 +173,7 @@ function append(entry) {
 
 if (import.meta.main) {
   const [action, ...words] = process.argv.slice(2)
-  if (!Object.hasOwn(actions, action)) {
-    console.error(`unknown action: ${action}; choose from ${Object.keys(actions).join(', ')}`)
-    process.exit(2)
-  }
+  if (!Object.hasOwn(actions, action))
+    refuse(`unknown action: ${action}; choose from ${Object.keys(actions).join(', ')}`)
   actions[action](...words)
 }

@@ -8,9 +8,10 @@
 //   node scripts/shards.mjs check [folder]  fails if a file has no shard, or a path is listed twice or has no file
 
 import { execFileSync } from 'node:child_process'
-import { existsSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { listTestCode } from './test-inputs.mjs'
 
 const home = dirname(dirname(fileURLToPath(import.meta.url)))
 const [action, ...words] = process.argv.slice(2)
@@ -42,14 +43,8 @@ function files() {
 }
 
 function code() {
-  const found = new Set(words)
-  for (const file of found)
-    for (const [, name] of readFileSync(file, 'utf8').matchAll(/from '(\..+)\.js'$/gm)) {
-      const path = join(dirname(file), `${name}.ts`)
-      // The file of `needs` names every tool.
-      if (existsSync(path) && !/\/src\/|\/needs\.ts$/.test(relative(root, path))) found.add(path)
-    }
-  return [...found]
+  // The file of `needs` names every tool.
+  return listTestCode(words).filter(file => !file.endsWith('/needs.ts'))
 }
 
 function times() {

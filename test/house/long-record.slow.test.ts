@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import { appendFileSync, writeFileSync } from 'node:fs'
+import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { createFolderWithFiles, repository, runScript } from './run-script.js'
@@ -14,6 +14,9 @@ async function createClone(bodies: Readonly<Record<string, string>> = {}) {
   const folder = createFolderWithFiles({
     '.gitignore': '.cache\nnode_modules\nmended',
     source: 'one',
+    'code.ts': 'export const url = "http://a" // The address.',
+    'guide.md': 'one',
+    'other.md': 'one',
     ...Object.fromEntries(tests)
   })
   execFileSync('git', ['init', '--quiet'], { cwd: folder })
@@ -24,6 +27,7 @@ async function createClone(bodies: Readonly<Record<string, string>> = {}) {
   return {
     ask,
     record: variables.INSTAR_RECORD,
+    read: (file: string) => readFileSync(join(folder, file), 'utf8'),
     write: (file: string, text = '') => writeFileSync(join(folder, file), text),
     runTests: (...files: string[]) => run([...vitest, '--maxWorkers', '1', '--reporter', script, ...files]),
     verdict: () => run([script, 'verdict', ...Object.keys(bodies)])
@@ -77,6 +81,42 @@ test('each content and mode has its own record, and so has a run that may skip t
   expect(await ask('path drawn', { INSTAR_REQUIRE_TOOLS: '0' })).not.toBe(record)
   write('source', 'two')
   expect(await ask('path drawn')).not.toBe(record)
+})
+
+test('an edit repeats only the files that it can affect', async () => {
+  const bodies = {
+    'plain.test.js': '',
+    'reads.test.js': `fs.readFileSync('guide.md')`,
+    'computes.test.js': `fs.readFileSync('other' + '.md')`
+  }
+  const { ask, read, write, runTests, record } = await createClone(bodies)
+  const pending = () => ask(`pending ${Object.keys(bodies).join(' ')}`)
+  await runTests()
+  write('code.ts', '/** The address. */\nexport const url =\n  "http://a"')
+  write('plain.test.js', `// See guide.md.\n${read('plain.test.js')}`)
+  write('other.md', 'two')
+  expect([await ask('path drawn'), await pending()]).toEqual([record, 'computes.test.js'])
+  write('other.md', 'one')
+  write('guide.md', 'two')
+  write('plain.test.js', `${read('plain.test.js')}\ntest('more', () => {})`)
+  expect(await pending()).toBe('plain.test.js\nreads.test.js\ncomputes.test.js')
+  write('code.ts', 'export const url = "http://b"')
+  expect(await ask('path drawn')).not.toBe(record)
+})
+
+test('a job continues in another clone of the same code, and no other clone takes its record', async () => {
+  const bodies = { 'one.test.js': '', 'two.test.js': '' }
+  const [first, second, other] = await Promise.all([createClone(bodies), createClone(bodies), createClone(bodies)])
+  const file = join(createFolderWithFiles({}), 'record.jsonl')
+  await first.ask('seed')
+  await Promise.all([first.runTests('one.test'), second.runTests('two.test')])
+  expect(await first.ask(`export ${file}`)).toContain('1 results with seed 7')
+  await second.ask(`import ${file}`)
+  expect([await second.ask('seed', { INSTAR_SEED: undefined }), (await second.verdict()).code]).toEqual(['7', 0])
+  other.write('source', 'two')
+  expect(await other.ask(`import ${file}`, { INSTAR_RECORD: await other.ask('path drawn') })).toContain(
+    'belongs to other code'
+  )
 })
 
 test('the job keeps its seed, also after a replay of one shard with another seed', async () => {
