@@ -44,3 +44,14 @@ test(
     expect(await first.status()).toMatchObject({ running: { version: 3 }, newest: 5, problems: [] })
   }
 )
+
+test('a release that cannot reach a member which has left the beta has its own exit code', { timeout }, async () => {
+  const worker = (name: string) => [`${name}/run`, `#!/bin/sh\n# ${name}\nexec sleep 600`] as const
+  const author = await AuthorWorkspace.with(Object.fromEntries(['one', 'beta', 'fix'].map(worker)))
+  const [first] = await author.start('--program one --endpoint none -- ./run {data}', 1, '--allow-programs')
+  await first.until('serves', ({ served }) => served !== undefined)
+  await author.succeed('peer policy channel beta')
+  await author.succeed(`release beta --channel beta ${fast}`)
+  await author.succeed('peer policy channel stable')
+  expect(await author.fail(6, `release fix ${fast}`)).toContain('cannot install version 3')
+})
