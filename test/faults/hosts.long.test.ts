@@ -1,4 +1,4 @@
-// In these tests, the code of version 2 has a fault. The process that runs it (the host) hangs, loads slowly, answers slowly or crashes.
+// In these tests, the code of version 2 has a fault. The host that runs it hangs, loads slowly, answers slowly or crashes.
 // - The fault happens in each phase of the upgrade, and while the peer rolls back.
 // - Callers of version 1 must see no error.
 // - The status must say what happened.

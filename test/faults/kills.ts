@@ -1,6 +1,5 @@
-// These tests kill a peer, its hosts (the processes that run the service) or both with SIGKILL, while clients call the peer. The kills come
-// before and after every step of an upgrade or a rollback, and at random times. See also crash-matrix.ts, which kills a single peer at
-// each step in turn.
+// These tests kill a peer, its hosts or both with SIGKILL, while clients call the peer. The kills come before and after every step of an
+// upgrade or a rollback, and at random times. See also crash-matrix.ts, which kills a single peer at each step in turn.
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { createSeededRandom, isSampledRun, sampleCases, seed } from '../draw.js'

@@ -1,6 +1,6 @@
 // In these tests, a peer returns after missing two versions, and goes from version 1 to version 3 in a single upgrade (§14). This late peer
-// learns of the other peers' progress from its neighbours or from an offline bundle. At each step, the test kills the peer, its hosts (the
-// processes that run the service) or both. In the end, the late peer must give the same answers as a peer that was never away.
+// learns of the other peers' progress from its neighbours or from an offline bundle. At each step, the test kills the peer, its hosts or
+// both. In the end, the late peer must give the same answers as a peer that was never away.
 
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'

@@ -117,8 +117,8 @@ export interface ContractComparison {
   /** The commands that a peer may refuse until it has switched to the newer version. Present whenever `additions` is present. */
   readonly refusable?: readonly string[]
   /**
-   * The lines of an error message. They list each difference that an extension (an upgrade that only adds to the contract) does not allow.
-   * They also show a stub of the converter that the author must write.
+   * The lines of an error message. They list each difference that an extension does not allow. They also show a stub of the converter that
+   * the author must write.
    */
   readonly unexplained?: readonly string[]
   /** Set if the author can declare all `unexplained` differences as narrowings. */
@@ -156,7 +156,7 @@ export function compareContracts(
     list.flatMap(({ narrows: method, path, what }) => (method === undefined ? [] : { method, path, what }))
   const ofDetails = compareContractDetails(before, after)
   // A validator that cannot be inspected does not count as a difference on its own. But if the contracts also differ in another way, such a
-  // validator prevents the newer contract from counting as an extension (a contract that only adds to the older one).
+  // validator prevents the newer contract from counting as an extension.
   const isOpaque = differences.some(each => each.isUncertain && each.narrows === undefined)
   const looksSame =
     before.types.fingerprint === after.types.fingerprint ||

@@ -19,11 +19,10 @@ import type { Specification } from './specification.js'
 import { prepareVersionsUnderTest, type VersionDefinitions } from './versions.js'
 import { toModuleUrls, WorkerHistoryChecker, type SpecificationSummary } from './workers/worker-history-checker.js'
 
-/** Limits on the work of a check. A history is a generated sequence of calls and events, such as upgrades. */
+/** Limits on the work of a check. */
 export interface CheckBudget {
   /**
-   * The maximum number of histories (generated tests). If the specifications define a network, three of every four histories run several
-   * nodes. Default: 400.
+   * The maximum number of histories. If the specifications define a network, three of every four histories run several nodes. Default: 400.
    */
   readonly histories?: number
   /** After this many milliseconds, the check starts no further generated test. Default: 60,000. */

@@ -16,7 +16,7 @@ export function pickWeighted<T>(from: ReadonlyArray<readonly [weight: number, it
   return from[0]?.[1] as T
 }
 
-/** Derives the seed of one history (a generated test) from the seed of the whole check. */
+/** Derives the seed of one history from the seed of the whole check. */
 export function deriveHistorySeed(seed: number, number: number): number {
   return (Math.imul(seed ^ (number + 0x9e3779b9), 0x85ebca6b) >>> 0) / 0x1_0000_0000
 }

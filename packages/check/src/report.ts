@@ -15,7 +15,7 @@ export interface CheckFailure extends CheckViolation {
   readonly path: string
 }
 
-/** The numbers of histories (generated tests), calls and events that a check has run. */
+/** The numbers of histories, calls and events that a check has run. */
 export interface CheckCounts {
   /** The number of generated sequences of calls and events that ran on the real code. */
   readonly histories: number

@@ -29,7 +29,7 @@ export type VersionDefinitions = TestVersions
  */
 export type ClassUnderTest = ClassDefinition & { readonly members: readonly string[] }
 
-/** A derived upgrade, or an extension (an upgrade that only adds to the contract). Instar generates the simulation objects of both. */
+/** A derived upgrade, or an extension. Instar generates the simulation objects of both. */
 export interface DerivedUpgradeOrExtension extends DerivedSimulations {
   /** The version that this upgrade or extension leads to. */
   readonly version: number
@@ -38,10 +38,10 @@ export interface DerivedUpgradeOrExtension extends DerivedSimulations {
   readonly upgrade?: UpgradeDefinition
 }
 
-/** The versions to check. Versions with the same contract share a *revision*: the number of the version that introduced that contract (§6). */
+/** The versions to check. Versions with the same contract share a revision (§6). */
 export interface VersionsUnderTest {
   readonly versions: VersionDefinitions
-  /** For each version, the version that last changed its contract. Index 0 is version 1. */
+  /** The revision of each version. Index 0 is version 1. */
   readonly revisions: readonly number[]
   readonly classes: ReadonlyMap<number, ClassUnderTest>
   readonly network: NetworkSpecification | undefined
@@ -183,7 +183,7 @@ export function classOfRevision(lineage: VersionsUnderTest, revision: number): C
 
 /**
  * Returns whether the peer stores a complete state for the contract version `revision` while it runs version `current`. The running version
- * always has a complete state. Another version has one only in a twin upgrade, which runs both classes side by side.
+ * always has a complete state. Another version has one only in a twin upgrade.
  */
 export function storesOwnCompleteState(lineage: VersionsUnderTest, revision: number, current: number): boolean {
   if (revision === current) return true
@@ -248,10 +248,7 @@ export function findReverseTransformDefinition(
   return definition?.instar === 'upgrade' ? definition.reverse : undefined
 }
 
-/**
- * Returns whether a peer can roll back an upgrade without losing data. True for twin upgrades, which run both classes side by side, and for
- * patches, which keep the contract (§8).
- */
+/** Returns whether a peer can roll back an upgrade without losing data. True for twin upgrades and for patches (§8). */
 export function hasLosslessRollback(definition: ClassDefinition | UpgradeDefinition | undefined): boolean {
   if (definition?.instar === 'upgrade' && definition.map !== undefined) return true
   return isStatePreservingVersion(definition) && findReverseTransformDefinition(definition) === undefined

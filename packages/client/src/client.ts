@@ -417,9 +417,8 @@ function createAnyPeerStub<C extends Contract>(contract: C, { call, watch }: Stu
 const chainIdsMax = 1024
 
 /**
- * Lets the client detect that a peer has switched to another fork of a version (R1, R20). The client caches the first chain id (a hash of
- * the version's history, §6) that each peer reports, and sends it with later calls. A peer refuses calls whose chain id no longer matches
- * its own.
+ * Lets the client detect that a peer has switched to another fork of a version (R1, R20). The client caches the first chain id (§6) that
+ * each peer reports, and sends it with later calls. A peer refuses calls whose chain id no longer matches its own.
  */
 function createChainIdCache(pool: Pick<ChannelPool, 'peek'>): (peer: string, version: number) => string | undefined {
   const chainIds = new Map<string, Map<number, string>>()

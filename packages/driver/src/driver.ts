@@ -7,9 +7,9 @@ import type { StateRehearsalRequest, StateRehearsalResult } from './state-rehear
 import type { SwitchOptions, SwitchResult } from './switch.js'
 
 /**
- * Runs the service of one peer by carrying out the actions (effects) that the core requests (§10). One driver runs classes, and one runs
- * programs. Both store the state's metadata in the same format, so `loadStateVersion` works before the peer knows which driver it needs. A
- * driver reports an unexpected exit as a {@link ServiceExit}.
+ * Runs the service of one peer by carrying out the effects that the core requests (§10). One driver runs classes, and one runs programs.
+ * Both store the state's metadata in the same format, so `loadStateVersion` works before the peer knows which driver it needs. A driver
+ * reports an unexpected exit as a {@link ServiceExit}.
  */
 export interface Driver extends ServiceCallTarget {
   /**
@@ -36,7 +36,7 @@ export interface Driver extends ServiceCallTarget {
   /**
    * Runs `work` while no process has the state open. Calls and switches wait meanwhile.
    *
-   * @param signal cancels the wait for a program to finish its first start, during which it may still be migrating its data (R25)
+   * @param signal cancels the wait for a program to finish its first start (R25)
    * @throws InstarError Stopped if the service is down, and the errors of `work` and of the restart
    */
   whileClosed<T>(
@@ -72,10 +72,7 @@ export interface ServiceCallTarget {
   readonly serving: boolean
 }
 
-/**
- * The header of a call that the router has accepted. `revision` selects the code that serves the call at this peer. It is the version that
- * introduced the called contract (§6).
- */
+/** The header of a call that the router has accepted. `revision` selects the code that serves the call at this peer (§6). */
 export type HostCallHeader = CallHeader & {
   readonly revision: number
   readonly caller: string
@@ -88,7 +85,7 @@ export type HostCallHeader = CallHeader & {
   readonly takeJudged?: ((outcome: 'success' | 'error') => boolean) | undefined
 }
 
-/** The request (an effect) that the core issues to have the driver run a health probe of the service. */
+/** The effect that the core issues to have the driver run a health probe of the service. */
 export type ProbeEffect = Extract<Effect, { effect: 'probe' }>
 
 /**
@@ -112,8 +109,8 @@ export interface ServiceExit {
   /** The name of the process that has exited, if the service is a program with several processes. */
   readonly process?: string | undefined
   /**
-   * Details of the crash. Absent if the service was terminated from outside. `suspect` identifies the code that has failed by its revision
-   * (the version that introduced its contract). `by` is the call that was running.
+   * Details of the crash. Absent if the service was terminated from outside. `suspect` identifies the code that has failed by its revision.
+   * `by` is the call that was running.
    */
   readonly crash?:
     | { readonly suspect?: number | undefined; readonly by?: FailedCall | undefined; readonly isFirstStart?: boolean }

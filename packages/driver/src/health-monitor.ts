@@ -341,8 +341,7 @@ export class CallStatsWindow<Call = FailedCall> {
   }
 
   /**
-   * Records a response's latency, and whether the service accepted the call. Bad values of these statistics can make a trial inconclusive,
-   * so that it neither passes nor fails.
+   * Records a response's latency, and whether the service accepted the call. Bad values of these statistics can make a trial inconclusive.
    */
   countResponse(elapsedMs: number, isAccepted: boolean): void {
     this.#current.answers++

@@ -20,15 +20,9 @@ interface SwitchSuccess {
    * the host process runs.
    */
   readonly building: ReadonlyMap<number, TwinBuildProgress>
-  /**
-   * Whether the new version is still in its first start after the switch. The first start is the initial period in which the service may
-   * still be migrating its data. The driver reports the outcome of that start later (R25).
-   */
+  /** Whether the new version is still in its first start after the switch. The driver reports the outcome of that start later (R25). */
   readonly isMigrating?: boolean
-  /**
-   * Whether the new version can write data that the switch's snapshot does not cover during its first start, the initial period in which it
-   * may migrate its data.
-   */
+  /** Whether the new version can write data that the switch's snapshot does not cover during its first start. */
   readonly writesOutside?: boolean
   readonly timings: SwitchTimings
 }
@@ -91,7 +85,7 @@ export class SwitchStageTimer {
     this.#onStage?.(stage, detail)
   }
 
-  /** Records the start of the pause, during which calls wait. */
+  /** Records the start of the pause. */
   markPauseStart(): void {
     this.#heldMs ??= performance.now()
   }

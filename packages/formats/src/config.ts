@@ -52,12 +52,12 @@ export const defaultTiming = Object.freeze({
   unreachableAfterMs: 2 * 60_000,
   /**
    * When the connection to a member is lost, the other peers search for that member in a roll call. If they have not found it after this
-   * time, they report it as silent, which means unreachable (§13). Slow connections need a higher value.
+   * time, they report it as silent (§13). Slow connections need a higher value.
    */
   lostAfterMs: 30_000,
   /**
-   * A peer that has been stopped or unreachable for this long is removed from the list of known peers (the roster). Only non-members,
-   * revoked members and members that were declared gone are ever removed.
+   * A peer that has been stopped or unreachable for this long is removed from the roster. Only non-members, revoked members and members
+   * that were declared gone are ever removed.
    */
   departedAfterMs: 30 * 86_400_000,
   /**

@@ -81,7 +81,7 @@ export interface Reason {
   readonly words: string
   /**
    * The private, longer text, which quotes the service's output or names a caller. The peer shares this text only if `shareOutput` is set,
-   * and only with support members. A support member is a member that may read other peers' errors.
+   * and only with support members.
    */
   readonly withOutput?: string
   /**

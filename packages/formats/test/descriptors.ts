@@ -25,7 +25,7 @@ export function classUpgrade(version: number, over: Partial<ClassUpgrade> = {}):
   }
 }
 
-/** Creates a twin upgrade: the old and the new class both run, each with its own state (§8). */
+/** Creates a twin upgrade (§8). */
 export function twinUpgrade(version: number, over: Partial<ClassUpgrade> = {}): ClassUpgrade {
   const twin: Partial<ClassUpgrade> = { future: 'twin', past: 'twin', transform: 'mapping', back: 'exact' }
   return classUpgrade(version, version === 1 ? over : { ...twin, ...over })

@@ -37,8 +37,8 @@ export interface AdmittedMember {
 }
 
 /**
- * The cached result of scanning the roster (this peer's list of all peers) for other members. It is valid until the version log or the
- * roster changes, or until a certificate becomes valid or expires.
+ * The cached result of scanning the roster for other members. It is valid until the version log or the roster changes, or until a
+ * certificate becomes valid or expires.
  */
 interface RosterScan {
   readonly found: AdmittedMember[]
@@ -49,8 +49,8 @@ interface RosterScan {
 }
 
 /**
- * Derives the list that `ctx.members` returns from the roster (this peer's list of all peers). The list contains all admitted peers that
- * have a service, whether they are up or not (§9).
+ * Derives the list that `ctx.members` returns from the roster. The list contains all admitted peers that have a service, whether they are
+ * up or not (§9).
  */
 export class MemberListWatcher {
   readonly #init: MemberListWatcherInit
@@ -68,7 +68,7 @@ export class MemberListWatcher {
   /** Returns the encoded list for a host, or an empty string while the roster is being loaded. The first call starts the watch. */
   encodedMembers(): string {
     if (this.#init.state().isLoadingRoster === true) {
-      // Clear the cached version log, so that the first call after the roster (the list of peers) has loaded triggers a scan immediately.
+      // Clear the cached version log, so that the first call after the roster has loaded triggers a scan immediately.
       this.#log = undefined
       return ''
     }

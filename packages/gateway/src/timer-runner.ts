@@ -29,9 +29,9 @@ export interface TimerRunnerInit {
 const pollEveryMs = 1000
 
 /**
- * Runs the service's due timers. Timers that call a command run sequentially, and timers that call a flow (a method with several steps) run
- * concurrently. A timer's call is treated like a client's call: it waits during a host switch, counts in the version's health statistics,
- * and is temporarily banned if it crashes the host.
+ * Runs the service's due timers. Timers that call a command run sequentially, and timers that call a flow run concurrently. A timer's call
+ * is treated like a client's call: it waits during a host switch, counts in the version's health statistics, and is temporarily banned if
+ * it crashes the host.
  */
 export class TimerRunner {
   readonly #init: TimerRunnerInit
@@ -46,7 +46,7 @@ export class TimerRunner {
     this.#init = init
   }
 
-  /** Handles the host's report of which revisions (versions of the contract) have timers. */
+  /** Handles the host's report of which revisions have timers. */
   onTimersReported(reported: readonly number[]): void {
     if (this.#init.signal.aborted) return
     if (reported.join() !== this.#revisions.join()) this.#init.engine.input({ fact: 'timers', revisions: reported })
@@ -120,7 +120,7 @@ export function findTimerRoute(engine: RouteSource, revision: number): VersionRo
   if (revision === runningRevisionPlaceholder) return served.find(each => each.version === running)
   const own = served.find(each => each.revision === revision)
   if (own !== undefined) return own
-  // A repair (a version that supersedes bad ones) can keep, restore or extend a contract, and still get a new revision number.
+  // A repair can keep, restore or extend a contract, and still get a new revision number.
   const first = entries.find(each => each.version === revision)
   const accepting = first && listVersionsAcceptingCalls(log, first.className, findCalledContractId(log, first))
   return accepting?.flatMap(({ version }) => served.filter(each => each.version === version))[0]

@@ -70,10 +70,7 @@ export interface ProgramDriverInit extends Omit<StateRecordLocation, 'stateDirec
   /** Returns the recent reads that a rehearsal replays. Absent if the operator has disabled the replay. */
   readonly sample?: (() => readonly SampledRead[]) | undefined
   readonly onExit: (exit: ServiceExit) => void
-  /**
-   * Called when a first start (the period in which a new version may still be migrating its data) has ended. This happens once for each
-   * switch whose result has `isMigrating`.
-   */
+  /** Called when a first start has ended. This happens once for each switch whose result has `isMigrating`. */
   readonly onFirstStart?: (version: number, outcome: FirstStartOutcome) => void
   readonly log: Logger
 }
@@ -165,8 +162,7 @@ export class ProgramDriver implements Driver {
   }
 
   /**
-   * Waits for the end of any first start (the period in which a new version may still be migrating its data). Stopping the program then
-   * cannot interrupt a migration (R25).
+   * Waits for the end of any first start. Stopping the program then cannot interrupt a migration (R25).
    * @throws if `signal` aborts
    */
   async awaitFirstStart(signal: AbortSignal = this.#stopping.signal): Promise<void> {
@@ -343,8 +339,8 @@ export class ProgramDriver implements Driver {
   }
 
   /**
-   * If an upgrade has begun a new first start (the period in which the program may still be migrating its data), arranges to report the
-   * outcome later. It then returns the fields that describe the first start in the switch result.
+   * If an upgrade has begun a new first start, arranges to report the outcome later. It then returns the fields that describe the first
+   * start in the switch result.
    */
   #followFirstStart({ job, processes }: RunningProgram): Record<'isMigrating' | 'writesOutside', boolean> | undefined {
     const { firstStart } = processes
@@ -473,10 +469,7 @@ export class ProgramDriver implements Driver {
     return meta
   }
 
-  /**
-   * Starts the translators (which convert requests between versions) for a plan whose program is running, and lets the queued requests
-   * through. Returns the newest state record.
-   */
+  /** Starts the translators for a plan whose program is running, and lets the queued requests through. Returns the newest state record. */
   async #release(plan: HostPlan, recorded: StateMeta, options?: SwitchOptions): Promise<StateMeta> {
     const { runner } = this.#init
     const program = runner.started

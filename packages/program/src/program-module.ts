@@ -1,6 +1,6 @@
-// A program needs a host process (the child process that runs the author's code) only for the routes and translators in its module:
+// A program needs a host process only for the routes and translators in its module:
 //
-// - Translators, which convert requests between versions, run in a host for as long as the plan has any.
+// - Translators run in a host for as long as the plan has any.
 // - If a program has routes but no translators, a host reads the routes once, and ends.
 // - A call that is not HTTP, such as `instar call`, starts a host. That host ends with the next switch.
 
@@ -27,8 +27,8 @@ export class ProgramModule {
   }
 
   /**
-   * Loads and caches a program's routes. Does nothing if the plan has translators (simulation objects). Call it before `serve`, at a time
-   * when no callers are waiting.
+   * Loads and caches a program's routes. Does nothing if the plan has translators. Call it before `serve`, at a time when no callers are
+   * waiting.
    */
   async loadRoutes(plan: HostPlan, signal: AbortSignal): Promise<void> {
     const { bundle } = plan.object
@@ -37,8 +37,8 @@ export class ProgramModule {
   }
 
   /**
-   * Starts the plan's translators (simulation objects), if it has any. Returns the served routes and the state record. The record is
-   * returned because the translators' host process may have changed it.
+   * Starts the plan's translators, if it has any. Returns the served routes and the state record. The record is returned because the
+   * translators' host process may have changed it.
    */
   async serve(
     plan: HostPlan,

@@ -1,6 +1,6 @@
-// A rehearsal reads folders that live processes use: kept volumes (which are never copied), the operator's mounts, and paths that the
-// operator has opened to the sandbox. A read-only mount does not protect those processes, because it still lets a command connect to a Unix
-// socket and write to a named pipe (R23).
+// A rehearsal reads folders that live processes use: kept volumes, the operator's mounts, and paths that the operator has opened to the
+// sandbox. A read-only mount does not protect those processes, because it still lets a command connect to a Unix socket and write to a
+// named pipe (R23).
 //
 // Linux finds the other end of a socket or pipe by its inode, and an overlay has inodes of its own. So a rehearsal sees each live folder
 // through a read-only overlay. This approach needs no scan for sockets, and also covers the sockets and pipes that appear later.

@@ -186,8 +186,8 @@ export function splitProcStatFields(stat: string): readonly string[] {
 }
 
 /**
- * Kills a host (the process that runs the author's code) and the helper processes that this code has started. Does nothing if all of them
- * have exited. Also does nothing if the host is not the leader of a process group, which is the case in a sandbox.
+ * Kills a host and the helper processes that the author's code has started. Does nothing if all of them have exited. Also does nothing if
+ * the host is not the leader of a process group, which is the case in a sandbox.
  */
 export function killHostAndHelpers(hostPid: number): void {
   // `kill` would interpret -0 as the caller's own process group, and -1 as all processes.
@@ -211,7 +211,7 @@ function listHelperPids(hostPid: number): number[] {
   try {
     return (listProcesses() ?? []).flatMap(({ pid, session }) => (session === hostPid && pid !== hostPid ? [pid] : []))
   } catch {
-    // A host process that runs a rehearsal (an isolated test run) cannot read the process list. Such a host has no helper processes anyway.
+    // A host process that runs a rehearsal cannot read the process list. Such a host has no helper processes anyway.
     return []
   }
 }

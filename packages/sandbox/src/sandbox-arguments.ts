@@ -226,9 +226,9 @@ export function buildSandboxFileSystemView(
   if (isRehearsal === true) {
     // Do not hide the sockets in the rehearsal's own folders, because the peer connects to the rehearsal through them.
     const sockets = machine.socketPaths().filter(path => !write.some(each => isInsideFolder(mountTargetOf(each), path)))
-    // A path that the operator has granted can be isolated from a rehearsal only inside shared namespaces. Most host processes (which run
-    // the author's code in Node) have no such namespaces, and Node's permission model blocks the granted paths for them anyway. So without
-    // namespaces, mount only the granted paths that contain Node's own libraries.
+    // A path that the operator has granted can be isolated from a rehearsal only inside shared namespaces. Most host processes have no such
+    // namespaces, and Node's permission model blocks the granted paths for them anyway. So without namespaces, mount only the granted paths
+    // that contain Node's own libraries.
     const hasNode = (path: string) => machine.libraryPaths().some(each => isInsideFolder(machine.realPath(path), each))
     const grants = present(sandbox.granted).filter(path => reach.namespaces !== undefined || hasNode(path))
     return {
@@ -249,8 +249,8 @@ export function buildSandboxFileSystemView(
 }
 
 /**
- * Whether shared namespaces must still be created for a command. A rehearsal (an isolated test run) needs them if it reads paths that the
- * live service uses, because the namespaces isolate those paths.
+ * Whether shared namespaces must still be created for a command. A rehearsal needs them if it reads paths that the live service uses,
+ * because the namespaces isolate those paths.
  */
 export function needsRehearsalNamespaces(
   { granted }: SandboxConfig,

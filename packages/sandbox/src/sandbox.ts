@@ -179,7 +179,7 @@ function startSandbox(
     namespaces?.add(started)
     return started
   } finally {
-    // If bubblewrap failed to start, closing this pipe also makes the keeper (the process that watches the sandbox) exit.
+    // If bubblewrap failed to start, closing this pipe also makes the keeper exit.
     info.destroy()
     for (const descriptor of [...opened, ...(output?.writers ?? [])]) closeSync(descriptor)
   }

@@ -11,15 +11,15 @@ import type { TerminalSize } from './terminal.js'
  */
 export interface SandboxAccess extends Partial<Pick<SandboxFileSystemView, 'read' | 'write' | 'temporary' | 'hide'>> {
   /**
-   * Whether the command is a rehearsal (an isolated test run). A rehearsal has its own home folder. It can see the paths that the operator
-   * has granted only if `namespaces` is set, and it can never write to them.
+   * Whether the command is a rehearsal. A rehearsal has its own home folder. It can see the paths that the operator has granted only if
+   * `namespaces` is set, and it can never write to them.
    */
   readonly isRehearsal?: boolean
   /** The folder that a rehearsal sees as its home folder. Without it, the files in the home folder end with the command. */
   readonly rehearsalHome?: string
   /**
-   * The source paths of the `read` mounts that running processes also use. A rehearsal (an isolated test run) cannot use a socket or named
-   * pipe in these paths, or in a path that the operator has granted (R23).
+   * The source paths of the `read` mounts that running processes also use. A rehearsal cannot use a socket or named pipe in these paths, or
+   * in a path that the operator has granted (R23).
    */
   readonly live?: readonly string[]
   /** Makes the command see itself as the user `nobody`, for software that refuses to run as root. */
@@ -31,7 +31,7 @@ export interface SandboxAccess extends Partial<Pick<SandboxFileSystemView, 'read
   readonly readsAllOwners?: boolean
   /**
    * The Linux namespaces that a program's commands share. If they are set, the command uses their network instead of the machine's. If they
-   * are absent, a rehearsal (an isolated test run) has no network.
+   * are absent, a rehearsal has no network.
    */
   readonly namespaces?: SharedNamespaces | undefined
   /** Overlay file systems that exist in `namespaces`. Each overlay is mounted at its `path`, on top of whatever is already mounted there. */

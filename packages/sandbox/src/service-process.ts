@@ -62,7 +62,7 @@ export function trackUnsandboxedProcess(child: ChildProcess): ServiceProcess {
 }
 
 /**
- * Wraps a bubblewrap process and its keeper (the process that stops the sandbox if the peer dies) as a `ServiceProcess`.
+ * Wraps a bubblewrap process and its keeper as a `ServiceProcess`.
  * @param status the stream of status reports from bubblewrap's `--json-status-fd`
  * @param stopSignal set only if the command runs in an image
  */
@@ -134,7 +134,7 @@ export function trackSandboxedProcess(
   }
 }
 
-// The shell script of the keeper, the process that stops a sandbox after the peer has died.
+// The shell script of the keeper.
 //
 // The script keeps the sandbox's PID namespace open, so that it can identify the sandbox's processes even if their ids are reused. A
 // process can hide which namespace it is in. So before the final SIGKILL, the script identifies the sandbox's PID 1 by its /proc folder,
@@ -176,7 +176,7 @@ export function startSandboxKeeper(stopMs: number, signal: NodeJS.Signals = 'SIG
   )
 }
 
-/** Changes how long a running keeper (the process that stops the sandbox if the peer dies) waits between the stop signal and SIGKILL. */
+/** Changes how long a running keeper waits between the stop signal and SIGKILL. */
 export function setSandboxKeeperGraceMs({ stdin }: ChildProcess, stopMs: number): void {
   // Ignore write errors. The write fails only if the keeper process was killed.
   stdin?.on('error', () => undefined).write(`${Math.ceil(stopMs / 100)}\n`)

@@ -147,7 +147,7 @@ describe.each(Object.keys(every) as (keyof typeof every)[])('a proposal of kind 
     const { state, documents } = await buildPublishableDocuments([proposal], net.state, undefined, nowMs)
     expect(documents).toHaveLength(1)
     expect(describeProposal(proposal, state).join('\n')).toContain('(published already)')
-    // Publishing signs a new snapshot only if the online (snapshot and timestamp) keys are given. Otherwise other peers sign it.
+    // Publishing signs a new snapshot only if the online keys are given. Otherwise other peers sign it.
     const joined = await buildPublishableDocuments([proposal], net.state, online, nowMs)
     expect(joined.documents.length).toBeGreaterThan(1)
     expect(await buildPublishableDocuments([proposal], joined.state, undefined, nowMs)).toMatchObject({ documents })

@@ -289,10 +289,7 @@ export class HostRuntime {
     return this.#openStateIfAccepting()?.outbox
   }
 
-  /**
-   * Returns the dead-letter queue, which holds the calls that the outbox no longer tries to deliver. Returns `undefined` if the host
-   * accepts no calls.
-   */
+  /** Returns the dead-letter queue. Returns `undefined` if the host accepts no calls. */
   deadLetters(): DeadLetterControl | undefined {
     return this.#openStateIfAccepting()?.outbox.deadLetters
   }

@@ -208,7 +208,7 @@ interface MinimalAbortSignal {
 
 /** An incoming method call that this host must run. */
 export interface HostCallRequest {
-  /** The version that introduced the called contract (§6). It is derived from `version`, and is lower if `version` is a patch. */
+  /** The revision of the called contract (§6). It is derived from `version`, and is lower if `version` is a patch. */
   readonly revision: number
   /** The version that the caller requested. Used in error messages. */
   readonly version: number
@@ -235,10 +235,7 @@ export interface HostCallRequest {
   readonly traceparent?: string | undefined
   readonly caller: string
   readonly http?: HttpExchange | undefined
-  /**
-   * The list of network members to use. Present if this call is a step of a flow (a method with several steps), so that the step sees the
-   * same members as its flow.
-   */
+  /** The list of network members to use. Present if this call is a step of a flow, so that the step sees the same members as its flow. */
   readonly members?: MembershipSnapshot
   /**
    * Present if a subscription watches this query. The id identifies this run of the query, and the response is then an encoded

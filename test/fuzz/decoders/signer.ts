@@ -149,7 +149,7 @@ const trustReaders = [
   'verifyEd25519'
 ].map(name => `signer:${name}`)
 
-/** Decoders for certificates (sent by peers and operators) and for invitations (with which peers join). */
+/** Decoders for certificates (sent by peers and operators) and for invitations. */
 function admissionDecoders({
   state,
   newest,

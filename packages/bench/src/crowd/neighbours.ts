@@ -1,6 +1,6 @@
-// A few emulated members have real connections to the real peer. On behalf of all members, these neighbours serve the real peer's syncs
-// (exchanges of announcements) and roll calls (searches for live members). Three neighbours send each announcement, as a gossip mesh does.
-// A fourth only listens, and so sees which announcements the peer has accepted.
+// A few emulated members have real connections to the real peer. On behalf of all members, these neighbours serve the real peer's syncs and
+// roll calls. Three neighbours send each announcement, as a gossip mesh does. A fourth only listens, and so sees which announcements the
+// peer has accepted.
 
 import { isNewerAnnouncement } from '@instar/core'
 import { invariant, type Announcement } from '@instar/formats'
@@ -100,7 +100,7 @@ export class EmulatedNeighbours {
     this.#gossip([...senders.splice(this.counts.sent % senderCount), ...senders], published.message)
   }
 
-  /** Gossips an announcement of a member that the real peer does not know, which makes the real peer start a sync (an exchange of announcements). */
+  /** Gossips an announcement of a member that the real peer does not know, which makes the real peer start a sync. */
   async triggerSync(): Promise<void> {
     const { modules, published } = this.#init
     const key = await generateKeyPair('Ed25519')
@@ -109,7 +109,7 @@ export class EmulatedNeighbours {
     this.#gossip(this.#neighbours.slice(0, 1), modules.shortenEnvelope(envelope, envelope))
   }
 
-  /** Begins a sync (an exchange of announcements) with the real peer, and returns the hello message with which that peer responds. */
+  /** Begins a sync with the real peer, and returns the hello message with which that peer responds. */
   async exchangeHellos(): Promise<CrowdSyncHelloMessage> {
     const { modules } = this.#init
     const neighbour = this.#neighbours.findLast(({ connection }) => connection?.status === 'open')
@@ -199,8 +199,8 @@ export class EmulatedNeighbours {
   }
 
   /**
-   * Builds the hello message with which a neighbour begins a sync. Emulated members have no trust documents (the signed lists of keys and
-   * versions), so they claim to have the same newest documents as the real peer.
+   * Builds the hello message with which a neighbour begins a sync. Emulated members have no trust documents, so they claim to have the same
+   * newest documents as the real peer.
    */
   #createHello({ peer }: Neighbour, digest: readonly string[]): object {
     invariant(this.#realHello !== undefined, 'the real peer syncs first')
@@ -230,8 +230,8 @@ export class EmulatedNeighbours {
   }
 
   /**
-   * Responds to the real peer's roll calls (searches for live members). As in a real network, each member's name crosses each connection
-   * once. So half of the neighbours send all names to the real peer, and the other half receive the names from it.
+   * Responds to the real peer's roll calls. As in a real network, each member's name crosses each connection once. So half of the
+   * neighbours send all names to the real peer, and the other half receive the names from it.
    */
   async #serveRollCalls(neighbour: Neighbour, inbound: Stream, connection: Connection): Promise<void> {
     const { modules } = this.#init

@@ -264,10 +264,7 @@ async function prepareBurst(
   return [...new Map(burst.map(each => [each.statement.peer, each])).values(), ...failure]
 }
 
-/**
- * Publishes a patch without the replay, the health check that repeats recent calls on the new version. On an overloaded machine, the replay
- * can wrongly report a good version as slow.
- */
+/** Publishes a patch without the replay. On an overloaded machine, the replay can wrongly report a good version as slow. */
 function publishPatch({ peer, neighbours, init }: EmulatedNetwork, ...options: readonly string[]): Promise<string> {
   const module = init.build.fixture(neighbours.real.floor === 1 ? 'store-patch' : 'store')
   return peer.runCommand(

@@ -151,8 +151,7 @@ class Fleet {
     const modules = [this.#init.build.fixture('store-patch')]
     const isLarge = peers.length >= largeFleetMin
     const schedule = isLarge ? 'canary:1%,10%,50%' : 'waves'
-    // Turn off the replay, the health check that repeats recent calls on the new version. On an overloaded machine, it can wrongly report a
-    // good version as slow.
+    // Turn off the replay. On an overloaded machine, it can wrongly report a good version as slow.
     const health = isLarge ? 'replay:off' : undefined
     peers.slice(1).forEach(lowerPriority)
     await this.#network.upgrade(this.#first, { modules, schedule, stable: '2s', ...omitUndefined({ health }) })

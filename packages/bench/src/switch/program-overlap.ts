@@ -15,7 +15,7 @@ interface Subject {
 
 const caseOf = (name: string): string => `program without data, 3 s to start: ${name}`
 
-/** Compares the pause of a program's upgrade with and without an overlap, in which the new release starts before the old one stops. */
+/** Compares the pause of a program's upgrade with and without an overlap. */
 export async function measureOverlapUpgradePause(context: BenchmarkSuiteContext, rounds: number): Promise<void> {
   const { against, signal, report } = context
   const subjects: Subject[] = [

@@ -137,7 +137,7 @@ function generateVersionCallPool(
   const queries: MethodCallPool[] = []
   for (const [method, declared] of Object.entries(contract.methods)) {
     const arbitrary = generators.get(method)
-    // Skip flows (multi-step methods): they are not atomic, so their results cannot be predicted (§9). The commands that flows use are still checked.
+    // Skip flows: they are not atomic, so their results cannot be predicted (§9). The commands that flows use are still checked.
     if (arbitrary === undefined) continue
     const assumptions = [assumed[method], asNew?.assume?.new?.[method], asOld?.assume?.old?.[method]] as ReadonlyArray<
       ArgumentsPredicate | undefined

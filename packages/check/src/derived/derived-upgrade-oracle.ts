@@ -1,4 +1,4 @@
-// Predicts responses across derived upgrades and extensions (upgrades that only add to a contract). Neither kind has a specification.
+// Predicts responses across derived upgrades and extensions. Neither kind has a specification.
 //
 // The versions of such an upgrade share one stored state. After each test step, this oracle converts the real state to each served version,
 // and gives the result to that version's class. The classes do not use the converters. So if a converter is wrong, the classes respond

@@ -28,8 +28,8 @@ type ReferenceObjectLookup = (version: number) => ReferenceObject | undefined
 const attemptsPerCall = 12
 const attemptsPerProbe = 4
 /**
- * How many probes to add after a call and after an event. A probe is a query that checks the state. Both counts apply to each query method.
- * Beyond `keptCount`, the oldest probes are dropped. An event such as an upgrade can change every entry, so it needs more probes than a call.
+ * How many probes to add after a call and after an event. Both counts apply to each query method. Beyond `keptCount`, the oldest probes are
+ * dropped. An event such as an upgrade can change every entry, so it needs more probes than a call.
  */
 const addedProbes = { call: { addedCount: 1, keptCount: 2 }, event: { addedCount: 5, keptCount: 7 } } as const
 
@@ -140,10 +140,7 @@ export class CallChooser {
     }
   }
 
-  /**
-   * Builds new probes from the values of recent calls. A probe is a query that checks the state. The oldest probes that this method built
-   * earlier are dropped.
-   */
+  /** Builds new probes from the values of recent calls. The oldest probes that this method built earlier are dropped. */
   async renewProbes(
     after: 'call' | 'event',
     serves: (version: number) => boolean,

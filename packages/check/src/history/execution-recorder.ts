@@ -59,8 +59,7 @@ export class ExecutionRecorder {
 
   commandsOf(revision: number): readonly TranslatedCall[] | undefined {
     const ran = this.#entries.flatMap(each => (each.what === 'ran' && each.revision === revision ? [each] : []))
-    // If an interceptor took part, the commands that really ran are unknown. An interceptor is a simulation object that can change a call
-    // before forwarding it to the object.
+    // If an interceptor took part, the commands that really ran are unknown.
     return ran.some(each => each.instead) ? undefined : ran.map(each => each.call)
   }
 

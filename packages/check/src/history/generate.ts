@@ -69,8 +69,8 @@ export class HistoryGenerator {
   readonly #openings: readonly OpeningCallsGenerator[]
 
   /**
-   * Creates the generator of histories (sequences of calls and events). The kind of a history, such as its size, depends only on its index.
-   * So checks with different seeds or budgets run the same mix of kinds.
+   * Creates the generator of histories. The kind of a history, such as its size, depends only on its index. So checks with different seeds
+   * or budgets run the same mix of kinds.
    *
    * @throws TypeError that names the methods whose arguments the author has to provide
    */

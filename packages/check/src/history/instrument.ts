@@ -394,7 +394,7 @@ async function checkEntryConversion({ sublevel, key }: MappedEntry, convertEntry
 
 /**
  * Runs the conversion of one entry, and returns the values that it writes. A key of the returned map consists of the state's name, the
- * entry's key prefixes (sublevels) and the entry's own key.
+ * entry's sublevels and the entry's own key.
  */
 async function collectWrites(convertEntry: EntryConversion): Promise<ReadonlyMap<string, unknown> | undefined> {
   const writes = new Map<string, unknown>()

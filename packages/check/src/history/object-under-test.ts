@@ -38,8 +38,8 @@ export interface CommandId {
 const concurrentQueryCount = 24
 
 /**
- * Limits that are relaxed for the check, because it does not treat large results or slow code as mistakes. The outbox (the queue of calls
- * to other peers) is unlimited, because the check never delivers the queued calls.
+ * Limits that are relaxed for the check, because it does not treat large results or slow code as mistakes. The outbox is unlimited, because
+ * the check never delivers the queued calls.
  */
 const relaxedLimits = {
   keptAnswerBytesMax: Infinity,

@@ -1,5 +1,4 @@
-// Begins histories (generated tests) with the author's opening calls, such as a login, and passes the values from those calls to the random
-// calls.
+// Begins histories with the author's opening calls, such as a login, and passes the values from those calls to the random calls.
 //
 // The opening calls first run on the class alone, in memory. They then become the first steps of the history, where they run with the same
 // times and seeds. So the real object returns the same tokens as the in-memory run.

@@ -179,8 +179,7 @@ export class ResponseVerifier {
     if (shadows !== undefined) return shadows
     const current = revisionOfVersion(lineage, life.current)
     const isNearer = (at < revision && revision <= current) || (at > revision && revision >= current)
-    // The recorder cannot see the calls of an extension's simulation objects, because the host process generates those objects itself. An
-    // extension is an upgrade that only adds to the contract.
+    // The recorder cannot see the calls of an extension's simulation objects, because the host process generates those objects itself.
     const upgrade = revision > current ? revision : lineage.revisions.find(each => each > revision)
     if (revision !== current && lineage.derived.get(upgrade ?? 0)?.isExtension === true) return undefined
     return isNearer ? recorder.commandsOf(revision) : undefined

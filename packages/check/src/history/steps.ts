@@ -180,10 +180,7 @@ export class VersionLifecycle {
     return models.every((model, i) => canExtendSimulationChain(model, models.slice(0, i), []))
   }
 
-  /**
-   * Whether the object can advance by `by` versions at once. It cannot if those versions include both a twin upgrade and an extension. An
-   * extension is an upgrade that only adds to the contract.
-   */
+  /** Whether the object can advance by `by` versions at once. It cannot if those versions include both a twin upgrade and an extension. */
   #canUpgradeInOneSwitch(by: number): boolean {
     const passed = this.#versions.slice(this.current, this.current + by)
     const hasTwin = passed.some(each => each.instar === 'upgrade' && each.map !== undefined)

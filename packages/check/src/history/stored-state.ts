@@ -101,7 +101,7 @@ export function findUntypedEntryReader(lineage: VersionsUnderTest, version: numb
   return readEntry && (entry => (Object.hasOwn(collections, entry.sublevel[0] ?? '') ? undefined : readEntry(entry)))
 }
 
-/** The class that a patch replaces. A patch is an upgrade that keeps the contract. */
+/** The class that a patch replaces. */
 interface OldClass {
   readonly version: number
   readonly readEntry: ReadEntry | undefined
@@ -110,8 +110,8 @@ interface OldClass {
 }
 
 /**
- * Finds entries that would be unusable after the rollback of a patch, which is an upgrade that keeps the contract. These are entries that
- * the new class wrote during its trial, and that the old class cannot use (§8).
+ * Finds entries that would be unusable after the rollback of a patch. These are entries that the new class wrote during its trial, and that
+ * the old class cannot use (§8).
  */
 export class RollbackCompatibilityChecker {
   /** The names of the data that the new class has neglected during a trial, such as a hand-made index. */
@@ -125,7 +125,7 @@ export class RollbackCompatibilityChecker {
     this.#stored = stored
   }
 
-  /** Saves the stored entries for a later comparison. Call this right before a patch (an upgrade that keeps the contract) is applied. */
+  /** Saves the stored entries for a later comparison. Call this right before a patch is applied. */
   async begin(): Promise<void> {
     this.#before = await this.#stored.loadEntries('object')
     this.#firstDifference = undefined

@@ -29,7 +29,7 @@ import { formatValueShort } from '../plain-values.js'
 const prefix = '!state!'
 const asBytes = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const
 
-/** The entries of one state, as they are stored. A key begins with the names of its sublevels (nested key spaces). */
+/** The entries of one state, as they are stored. A key begins with the names of its sublevels. */
 export type StoredEntries = ReadonlyMap<ByteKey, Buffer>
 
 /** The two ways in which an author's code reaches one state. */
@@ -249,7 +249,7 @@ export function decodeStoredValue(bytes: Buffer): unknown {
   }
 }
 
-/** Formats a key together with the names of its sublevels (nested key spaces), such as `rooms/a`. */
+/** Formats a key together with the names of its sublevels, such as `rooms/a`. */
 export function formatEntryKey(key: ByteKey): string {
   const { names, rest } = splitSublevelKey(key)
   return [...names, formatKeyBytes(rest)].join('/')

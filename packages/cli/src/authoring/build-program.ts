@@ -135,8 +135,8 @@ export function assertNoSecrets(
 }
 
 /**
- * Lists the folder volumes (named data folders) that the program never uses. A volume is unused if no process mounts it, and no command or
- * environment variable contains its placeholder `{name}`.
+ * Lists the folder volumes that the program never uses. A volume is unused if no process mounts it, and no command or environment variable
+ * contains its placeholder `{name}`.
  */
 export function listUnusedVolumes(program: Program): string[] {
   const mounts = listProgramProcesses(program).flatMap(each => Object.values(each.image?.mounts ?? {}))

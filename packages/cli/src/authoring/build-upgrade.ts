@@ -159,8 +159,8 @@ export function readAuthoringContext(options: PeerCommandOptions, io: Io): Promi
 }
 
 /**
- * Builds the next version from modules, a program's folder or images. By default, the new version supersedes (replaces) a version that has
- * failed or was halted. Then runs the short check of its classes. Writes no files.
+ * Builds the next version from modules, a program's folder or images. By default, the new version supersedes a version that has failed or
+ * was halted. Then runs the short check of its classes. Writes no files.
  */
 export async function buildNextVersion(
   paths: readonly string[],

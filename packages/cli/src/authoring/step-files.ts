@@ -31,8 +31,8 @@ interface BundleEntry {
 }
 
 /**
- * Returns the migration steps (executables that each convert the data once) in the folder `migrations`, with their hashes. Hidden files and
- * subfolders do not count as steps, so they can hold shared code.
+ * Returns the migration steps in the folder `migrations`, with their hashes. Hidden files and subfolders do not count as steps, so they can
+ * hold shared code.
  *
  * @throws InstarError BadInput
  */

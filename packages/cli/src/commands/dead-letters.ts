@@ -78,9 +78,8 @@ function assertSelection(ids: readonly string[], { retry, drop, all, to }: Optio
 }
 
 /**
- * Resolves the value of `--to` to a receiver of dead letters (calls that the peer no longer tries to deliver). A receiver need not be a
- * member. So if dead letters are addressed to exactly this text, it is returned unchanged. Otherwise it is looked up as a peer's name or
- * id.
+ * Resolves the value of `--to` to a receiver of dead letters. A receiver need not be a member. So if dead letters are addressed to exactly
+ * this text, it is returned unchanged. Otherwise it is looked up as a peer's name or id.
  */
 async function resolveReceiver(text: string, client: ControlClient): Promise<string> {
   return (await client.deadLetters(1, text)).length > 0 ? text : resolvePeerId(text, await client.wholeStatus())

@@ -114,8 +114,7 @@ async function haltLocally(target: HoldTarget, options: Options, io: Io): Promis
 }
 
 /**
- * Rolls back a version that is on trial. If that is impossible, puts a hold on the version (a stop at this peer only), so that the peer at
- * least does not commit it.
+ * Rolls back a version that is on trial. If that is impossible, puts a hold on the version, so that the peer at least does not commit it.
  */
 async function rollBackOrHold(version: number, options: Options, io: Io): Promise<void> {
   await withControlClient(options, io, async client => {

@@ -30,8 +30,7 @@ const statusTimeoutMs = 5000
 
 /**
  * Runs a peer in this process, or replaces this process with the launcher script, which supervises a peer that updates Instar by itself.
- * @param keyWords the command-line arguments for the online keys (the snapshot key and the timestamp key). The peer does not store these
- *   arguments
+ * @param keyWords the command-line arguments for the online keys. The peer does not store these arguments
  */
 export async function launchPeer(
   given: Io,
@@ -70,7 +69,7 @@ export async function launchPeer(
     ...(io.isJson ? ['--json'] : [])
   ]
   // The launcher may run a release of Instar that an update has delivered. Pass it the passphrase only if it needs the passphrase to open
-  // the online keys (the snapshot key and the timestamp key).
+  // the online keys.
   const env = omitUndefined({ ...others, [passphraseEnvVariable]: onlineKeys && passphrase }) as Record<string, string>
   if (!(await shouldLaunchNewerInstar(options)))
     return runPeer(io, { ...options, runsAs: 'installed' }, () => becomeScript(launcherArguments, env))
@@ -141,7 +140,7 @@ function logsToSystemdJournal(io: Io): boolean {
 
 async function startAndFollowPeer(peer: Peer, dataDirectory: string, output: PeerIo): Promise<void> {
   const { setHeapGrowth } = await import('@instar/node')
-  // Set this timer before starting the peer, because the start can take a long time to load the roster (the list of known peers).
+  // Set this timer before starting the peer, because the start can take a long time to load the roster.
   setTimeout(limitV8YoungGeneration, codeCachedAfterMs, peer, setHeapGrowth).unref()
   await peer.start()
   // Do not await the notification to systemd, because the command would miss the peer's first events while it waits.

@@ -105,8 +105,8 @@ function addRevoke(member: CliCommand): void {
 }
 
 /**
- * Signs new certificates for the members whose witness is being revoked. A witness is the peer that confirmed that a member used its
- * invitation in time. Without new certificates, these members would lose their membership when the invitation expires.
+ * Signs new certificates for the members whose witness is being revoked. Without new certificates, these members would lose their
+ * membership when the invitation expires.
  *
  * Returns the options for signing the revocation. They contain the keystore if this function has opened it.
  */
@@ -153,8 +153,7 @@ const knownPeersMax = 100_000
  */
 function listBlockingPeers(version: number, { versions }: WhyReport, status: PeerStatus): readonly string[] {
   const gates = versions.find(each => each.version === version)?.gates ?? []
-  // Use only the first closed gate (a check that must pass before the upgrade). The peers that later gates wait for may be honest, and may
-  // merely be stuck at that same first gate.
+  // Use only the first closed gate. The peers that later gates wait for may be honest, and may merely be stuck at that same first gate.
   const peers = (gates.find(({ open }) => !open)?.waitsFor ?? []).filter(peer => peer !== status.peer)
   const size = status.peers.filter(({ admitted }) => admitted).length + 1
   if (peers.length > 0 && peers.length <= size / 2) return peers
@@ -252,7 +251,7 @@ async function buildPageRemoval(
 
 /**
  * Builds the change to the network's admission rules for `instar member revoke --support`.
- * @throws InstarError BadInput if a peer is not a support member (a member that may read the errors of other peers)
+ * @throws InstarError BadInput if a peer is not a support member
  */
 function buildSupportRemoval({ serials, peers }: RevocationTargets, { support }: AdmissionMetadata): AdmissionChange {
   const others = [...serials, ...peers.filter(each => !support.has(each))]
@@ -291,7 +290,7 @@ function addGone(member: CliCommand): void {
 
 /**
  * Builds the entries of the admission document that declare peers gone, so that no other peer waits for them. Each entry contains the
- * peer's restart counter (epoch), so the entry stops applying if the peer starts again.
+ * peer's epoch, so the entry stops applying if the peer starts again.
  *
  * @throws InstarError BadInput if a peer cannot be declared gone
  */
@@ -303,7 +302,7 @@ function toGoneEntries(named: readonly string[], { peer: self, peers, admission 
     if (excluded.has(peer) && excluded.get(peer) === undefined)
       throw new InstarError('BadInput', `${shortenPeerId(peer)} is revoked, so no peer waits for it.`)
     // The user may name a member that is already declared gone. The local peer has deleted the announcements of such a member, so take its
-    // epoch (restart counter) from the existing exclusion.
+    // epoch from the existing exclusion.
     const upToEpoch = epochs.get(peer) ?? excluded.get(peer)
     if (upToEpoch !== undefined) return { peer, upToEpoch }
     throw new InstarError('BadInput', `${shortenPeerId(peer)} has never sent an announcement, so no peer waits for it.`)
@@ -335,8 +334,8 @@ function addGroup(member: CliCommand): void {
       const status = await withControlClient(options, io, client => client.wholeStatus())
       const add = await resolvePeerIdsForSigning(options.add ?? [], status, io)
       const remove = await resolvePeerIdsForSigning(options.remove ?? [], status, io)
-      // A member may go down only after the other members of its group grant it a slot (their permission). A peer without a service never
-      // grants one, so it would block the whole group.
+      // A member may go down only after the other members of its group grant it a slot. A peer without a service never grants one, so it
+      // would block the whole group.
       const idle = [status, ...status.peers].find(each => add.includes(each.peer) && !hasService(each))
       if (idle !== undefined)
         throw new InstarError('BadInput', `${idle.peer} has no service, so it cannot be in a group.`)

@@ -167,8 +167,8 @@ async function startInForeground(peer: NodeOptions, options: Options & FolderAdo
 }
 
 /**
- * Returns the command-line arguments for the online keys (the snapshot key and the timestamp key). The paths in them are absolute, because
- * systemd starts the peer in another folder.
+ * Returns the command-line arguments for the online keys. The paths in them are absolute, because systemd starts the peer in another
+ * folder.
  */
 function formatOnlineKeyArguments({ onlineKeys = '', passphraseFile, signer }: Options, io: Io): string[] {
   return [

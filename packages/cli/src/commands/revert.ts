@@ -73,7 +73,7 @@ export function addRevertCommand(program: CliCommand): void {
 async function revert(options: Options, io: Io): Promise<void> {
   let view: AuthoringContext | undefined = await readAuthoringContext(options, io)
   const named = options.channel && resolveChannelNames(options.channel, view.log, view.status)
-  // Each release channel (such as `beta`) returns to the code that it ran before, so the command publishes a separate new version for each channel.
+  // Each release channel returns to the code that it ran before, so the command publishes a separate new version for each channel.
   for (const channel of listChannelsToRevert(view.log, named)) {
     await revertChannel(channel, view ?? (await readAuthoringContext(options, io)), options, io)
     view = undefined

@@ -100,8 +100,7 @@ async function printInvitation(io: Io, options: InviteOptions, jsonField: 'invit
 }
 
 /**
- * Signs an invitation. The members whose addresses are in the ticket become its witnesses, which confirm that a new peer has used the
- * invitation before it expired.
+ * Signs an invitation. The members whose addresses are in the ticket become its witnesses.
  * @throws InstarError BadInput, KeyNotAuthorized
  */
 async function signInvitation(client: ControlClient, ticket: string, options: InviteOptions, io: Io) {

@@ -15,7 +15,7 @@ import { defaultProposalFolder } from '../options/upgrade.js'
 import { collectOptionValues, parseCount } from '../options/values.js'
 import { buildWithOldSources, withOldClassModule } from '../project/old-sources.js'
 
-/** The random seed of a check. If `path` is set, the check repeats only that one history (sequence of calls and events). */
+/** The random seed of a check. If `path` is set, the check repeats only that one history. */
 type Seed = Pick<CheckUpgradeInit, 'seed' | 'path'>
 
 interface Options extends JsonOptions {

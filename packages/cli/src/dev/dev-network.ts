@@ -1,6 +1,6 @@
-// The network of `instar dev`. All peers run the *base* version: version 1, or its newest patch or extension (a release that keeps the
-// contract or only adds to it). The author's upgrade is published as the version after the base. Each peer serves the upgrade's calls at
-// once, but installs the upgrade only when its policy allows that. The peer then stays on trial, so that it can still roll back.
+// The network of `instar dev`. All peers run the *base* version: version 1, or its newest patch or extension. The author's upgrade is
+// published as the version after the base. Each peer serves the upgrade's calls at once, but installs the upgrade only when its policy
+// allows that. The peer then stays on trial, so that it can still roll back.
 //
 // When the author saves a file, the upgraded peers roll back. Then a new base version supersedes the old upgrade, the rebuilt upgrade is
 // published after it, and the same peers upgrade again.
@@ -62,10 +62,7 @@ interface DevNetworkInit extends DevOptions {
 /** Real peers on this machine that run an author's code. Run only one operation at a time. */
 export class DevNetwork {
   readonly peers: DevPeer[] = []
-  /**
-   * The base version, which peers run before they install the upgrade. It is version 1, or the newest patch or extension of version 1 (a
-   * release that keeps the contract or only adds to it).
-   */
+  /** The base version, which peers run before they install the upgrade. It is version 1, or the newest patch or extension of version 1. */
   base = 1
   /** The version of the upgrade, if one is published. */
   upgrade: number | undefined
@@ -389,8 +386,8 @@ class DevPublisher {
       modules: modules.map(module => ({ ...module, from, isImplied: true })),
       published,
       place: computeReleaseAncestry(log, { [stableChannel]: from }),
-      // Disable the rollback for a release that has no trial. To support a rollback, the new host (the process that runs the author's code)
-      // would also load the old code, and the old code's output would be printed again.
+      // Disable the rollback for a release that has no trial. To support a rollback, the new host would also load the old code, and the old
+      // code's output would be printed again.
       ...(staysOnTrial ? { stable: dayMs } : { stable: 0, back: 'none' }),
       nowMs: io.now()
     })

@@ -74,7 +74,7 @@ export class DevPeer extends LocalPeer {
     )
   }
 
-  /** Waits until the peer has introduced a version (serves its calls), while its policy still forbids installing that version. */
+  /** Waits until the peer has introduced a version, while its policy still forbids installing that version. */
   waitUntilIntroduced(version: number): Promise<void> {
     return this.#waitForVersion(version, 'introduce', status => findVersionStatus(status, version)?.phase === 'waiting')
   }

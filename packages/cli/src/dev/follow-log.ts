@@ -25,10 +25,7 @@ const levels = { warning: 40, error: 50 }
  */
 const ignoredMessagePattern =
   /^(Debugger (listening|ending) on|For help, see: https:..nodejs)|an operator requested a rollback$/
-/**
- * Matches the JSON that the host (the process that runs the author's code) appends to its warnings about calls. The JSON only repeats the
- * message, so it is removed.
- */
+/** Matches the JSON that the host appends to its warnings about calls. The JSON only repeats the message, so it is removed. */
 const jsonSuffixPattern = / \{"class":.*"err":.*$/
 
 /** Tails a peer's log, also across restarts, and reports the service's output, warnings and errors. The returned function stops it. */

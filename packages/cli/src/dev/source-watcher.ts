@@ -83,7 +83,7 @@ export class SourceWatcher {
     const code = await buildBundle({ entry, forDebugger: this.#init.forDebugger, onSource })
     signal.throwIfAborted()
     const facts = last && code.bundle === module.lastCode ? Promise.resolve(last.facts) : inspect(module, code, signal)
-    // Always build the assets (the files of web pages) in debug mode, because they run in a browser, which always has a debugger.
+    // Always build the assets in debug mode, because they run in a browser, which always has a debugger.
     const assets = { forDebugger: true, onSource, onFolder: (path: string) => this.#watchAssets(path) }
     const next = await toBuiltClass(code, entry, copy, facts, assets)
     for (const { source, manifest } of next.builtProgram?.bundles ?? []) {

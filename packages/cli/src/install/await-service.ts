@@ -143,8 +143,8 @@ async function askForConfigValues(
 }
 
 /**
- * Returns a message that lists the missing configuration values and grants (permissions for the service). The message also shows the
- * commands that supply them to an installed peer.
+ * Returns a message that lists the missing configuration values and grants. The message also shows the commands that supply them to an
+ * installed peer.
  */
 export function describeMissingConfig(names: readonly string[]): string {
   const values = names.filter(name => splitGrantName(name) === undefined)

@@ -51,7 +51,7 @@ import {
 
 interface InstallInit {
   readonly peer: SystemdStartOptions
-  /** The command-line arguments for the online keys (the snapshot key and the timestamp key). Default: the arguments in the existing systemd unit. */
+  /** The command-line arguments for the online keys. Default: the arguments in the existing systemd unit. */
   readonly keyWords?: readonly string[] | undefined
   readonly options: InstallOptions & FolderAdoptionOptions
   /**

@@ -1,6 +1,6 @@
-// Summarises the coverage of a release, which is what the peers have tested before they switched to it. Each peer's announcement gives its
-// result, such as "not tested". The details of each result are fetched from just one of the peers that report it, so a large network needs
-// no more queries or output lines than a small one.
+// Summarises the coverage of a release at the peers that have switched to it. Each peer's announcement gives its result, such as "not
+// tested". The details of each result are fetched from just one of the peers that report it, so a large network needs no more queries or
+// output lines than a small one.
 
 import { coverageStatements, reasonsForSkippingReplay, type CoverageKind, type RehearsalCoverage } from '@instar/core'
 import { formatShortPeerIds, shortenPeerId, stripFullStop } from '@instar/formats'

@@ -8,8 +8,8 @@ type RollOutPeerState = RollOutPeer['state']
 type AnnouncedVersions = Pick<NeighbourStatus, 'peer' | 'versions'>
 
 /**
- * A roll-out counts as stalled if no peer changes its phase for this long. While a peer is on trial or in probation (watching a new
- * simulation object), the planned duration of that phase is added.
+ * A roll-out counts as stalled if no peer changes its phase for this long. While a peer is on trial or in probation, the planned duration
+ * of that phase is added.
  */
 const stallTimeoutMs = 10_000
 const listedItemsMax = 3

@@ -252,8 +252,8 @@ function formatExcludedPeers(
 }
 
 /**
- * Formats the status line that counts the waiting, delivered and failed calls in the outbox (the queue of calls to other peers). Returns no
- * line if no calls are waiting or have failed.
+ * Formats the status line that counts the waiting, delivered and failed calls in the outbox. Returns no line if no calls are waiting or
+ * have failed.
  */
 function formatOutboxLine({ outbox }: PeerStatus['host'], output: CommandOutput): readonly string[] {
   if (outbox === undefined || outbox.waiting + outbox.refused + outbox.givenUp === 0) return []

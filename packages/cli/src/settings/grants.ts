@@ -1,4 +1,4 @@
-// A grant is an operator's permission for one process of a program. It is stored as the configuration value `grant.<process>.<permission>=yes`.
+// A grant is stored as the configuration value `grant.<process>.<permission>=yes`.
 
 import {
   describeGrant,

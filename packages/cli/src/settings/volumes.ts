@@ -17,7 +17,7 @@ interface ListedVolume {
   /** The versions that declare the volume. Empty if it appears only in the operator's settings. */
   readonly declaredBy: readonly number[]
   readonly isKeptByOperator: boolean
-  /** The versions that declare the volume as kept (never copied for rollbacks or backups). */
+  /** The versions that declare the volume as kept. */
   readonly keptByVersions: readonly number[]
   /** The volume's folder on this machine. Undefined for a database, whose address is a secret. */
   readonly folder: string | undefined
@@ -47,7 +47,7 @@ export function listVolumes(
   })
 }
 
-/** Lists the versions that declare a volume as kept (never copied for rollbacks or backups). */
+/** Lists the versions that declare a volume as kept. */
 export function listVersionsDeclaringVolumeKept(releases: readonly ProgramRelease[], name: string): number[] {
   return releases
     .filter(

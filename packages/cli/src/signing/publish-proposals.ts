@@ -60,7 +60,7 @@ export interface SignedProposalFile {
  * Publishes fully signed proposals, in the given order, after uploading their bundles.
  * 1. Fetch the newest documents from all reachable peers, to detect a conflicting document with the same number.
  * 2. Give the signed documents to the local peer.
- * 3. Sign a new snapshot and timestamp, if the keystore has the keys for them (the online keys). If not, wait until a peer signs them.
+ * 3. Sign a new snapshot and timestamp, if the keystore has the online keys. If not, wait until a peer signs them.
  * 4. Wait until other members have the bundles.
  *
  * @throws InstarError ProposalOutdated, ProposalConflict, NotTrusted, or Timeout if no peer signs a new timestamp in time
@@ -71,9 +71,8 @@ export function publishProposals(
   io: Io
 ): Promise<PublicationResult> {
   return runPublication(ready, options, io).catch(async (thrown: unknown) => {
-    // If publishing an upgrade fails, check for a fork (two upgrades with the same version number). A fork can cause any of these failures,
-    // so report the fork instead of the original error. Skip this check for other kinds of proposals, because their purpose may be to
-    // resolve the fork.
+    // If publishing an upgrade fails, check for a fork. A fork can cause any of these failures, so report the fork instead of the original
+    // error. Skip this check for other kinds of proposals, because their purpose may be to resolve the fork.
     if (ready.every(each => each.proposal.kind === 'upgrade'))
       await withControlClient(options, io, client => client.status()).then(assertNotForked, () => undefined)
     throw thrown
@@ -268,14 +267,13 @@ export function waitForBundleReplication(
   const isStaying = options.isVisitor !== true
   const operation = async (client: ControlClient): Promise<void> => {
     const holders = new Set<string>()
-    // Do not wait for members whose Instar is too old. Such members read only the descriptor's outline (its unchanging fields), which names
-    // no bundles, so they never fetch the code (§16).
+    // Do not wait for members whose Instar is too old. Such members read only the descriptor's outline, which names no bundles, so they
+    // never fetch the code (§16).
     if (isStaying && (await areLiveMembersTooOld(client, descriptor.runtime))) {
       warnOfSingleCopy(version, 'the live ones need a newer Instar', io)
       return
     }
-    // Stop waiting if the version is forked (two different upgrades have its number), because members that follow the other upgrade never
-    // fetch this code.
+    // Stop waiting if the version is forked, because members that follow the other upgrade never fetch this code.
     const assertWanted = async (): Promise<void> => assertNotForked(await client.status())
     for (const bundle of new Set(listVersionBundles(descriptor))) {
       if (!(await client.bundle(bundle)).complete) continue

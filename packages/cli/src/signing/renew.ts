@@ -57,9 +57,9 @@ export async function renewAllExpiring(given: SignAndPublishOptions, io: Io): Pr
       left.push(`the ${role} document`)
     })
   }
-  // A scheduled job that has only the online keys (snapshot and timestamp) can renew only the timestamp. This command also tries to renew
-  // other documents from about a year before their expiry, so the job would fail for that whole year. Let it succeed until the peer's status
-  // reports such a document as due.
+  // A scheduled job that has only the online keys can renew only the timestamp. This command also tries to renew other documents from about
+  // a year before their expiry, so the job would fail for that whole year. Let it succeed until the peer's status reports such a document
+  // as due.
   const isOnlineJob = keystore.keys.every(({ role }) => role === 'snapshot' || role === 'timestamp') && hasOnlineKeys
   if (isOnlineJob && !status.expiries.some(({ kind, isDue }) => isDue && kind !== 'timestamp')) return
   if (left.length > 0 && options.dryRun !== true)

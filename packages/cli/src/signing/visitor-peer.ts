@@ -21,7 +21,7 @@ export interface TicketOptions {
  * cannot replace this flag, because `--ticket` has another meaning in other commands.
  */
 export interface VisitorPeerOptions {
-  /** Set if the command runs with a temporary peer (a visitor), whose documents and bundles are deleted when the command ends. */
+  /** Set if the command runs with a visitor, whose documents and bundles are deleted when the command ends. */
   readonly isVisitor?: true
 }
 
@@ -73,12 +73,12 @@ export async function runWithLocalOrVisitorPeer<Options extends KeystoreCommandO
     })
     try {
       await peer.start()
-      // A private network reveals its members to a visitor (a temporary peer) only if the visitor has a pass signed by an author's key.
-      // This visitor has no pass yet. So in a private network, wait only for the trust documents, and not for a member.
+      // A private network reveals its members to a visitor only if the visitor has a pass signed by an author's key. This visitor has no
+      // pass yet. So in a private network, wait only for the trust documents, and not for a member.
       const trusted = await waitForMemberConnection(options, io, isPrivateNetwork)
       const opened = await withOpenedKeystore(options, io)
       pass = await createVisitorPass(peer.peerId, trusted, opened.keystore)
-      // Sync again, because members send a program's descriptors to a visitor (this temporary peer) only once it has a signed pass.
+      // Sync again, because members send a program's descriptors to a visitor only once it has a signed pass.
       await withControlClient(options, io, client => client.catchUp())
       if (isPrivateNetwork(trusted)) await waitForMemberConnection(options, io)
       await operation(opened)

@@ -104,7 +104,7 @@ export class LocalNetwork {
     return this.peers.slice(-names.length)
   }
 
-  /** Creates a connection string (a ticket with a token), with which a client can call every method at every peer. */
+  /** Creates a connection string, with which a client can call every method at every peer. */
   async clientTicket(): Promise<string> {
     const token = await (this.#token ??= this.createToken('client'))
     return encodeTicket({ ...parseTicket(await this.ticket()), token })

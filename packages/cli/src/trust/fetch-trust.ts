@@ -46,7 +46,7 @@ export async function fetchTrustState(client: ControlClient): Promise<TrustState
 
 /**
  * Returns the status with the complete list of excluded peers, because a peer truncates a long list. The complete list comes from the trust
- * documents. So it may include members that were declared gone (ignored until they restart) and have since returned.
+ * documents. So it may include members that were declared gone and have since returned.
  */
 export async function withCompleteExclusionList(status: PeerStatus, client: ControlClient): Promise<PeerStatus> {
   if (status.admission.excludedCounts === undefined) return status

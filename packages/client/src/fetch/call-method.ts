@@ -58,8 +58,8 @@ function toRoute({ name, method: { http }, args }: Call): Pick<PeerHttpRequest, 
 }
 
 function canRetry({ code, detail }: CallError): boolean {
-  // In a burst of commands, the peer can evict a session (its record for deduplicating retries) before the session's command has begun.
-  // That command has not run, so a retry is safe.
+  // In a burst of commands, the peer can evict a session before the session's command has begun. That command has not run, so a retry is
+  // safe.
   if (code === 'SessionLost') return detail.executed === 'no'
   // An `Upgrading` error has a `reason` if the code of a committed version has failed. Do not retry such an error, because each attempt
   // would repeat the command's external side effects.

@@ -12,7 +12,7 @@ import { computeFetchBackoffMs, type FetchTransport, parseProblemJson, type Peer
 export interface QueryWatchState extends WatchedQuery {
   args: readonly unknown[]
   lastEventId: string | undefined
-  /** The newest result, as tagged JSON (JSON with tags for values such as dates and bigints). */
+  /** The newest result, as tagged JSON. */
   data?: string
   /**
    * Whether the object's state has returned to an earlier point since the last result, as in a rollback. The flag stays set until the

@@ -3,7 +3,7 @@ import type { Contract } from '@instar/simulator-runtime'
 import { findMethodWithOpaqueSchema, fingerprintContract } from '@instar/simulator-runtime/web'
 import type { FetchClientOptions } from './options.js'
 
-/** One HTTP request. `path` is relative to the client's URL, and `body` is tagged JSON (JSON with tags for values such as dates and bigints). */
+/** One HTTP request. `path` is relative to the client's URL, and `body` is tagged JSON. */
 export interface PeerHttpRequest {
   readonly verb: string
   readonly path: string

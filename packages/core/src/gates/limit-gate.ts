@@ -54,8 +54,8 @@ export function findGroupLimitWaitForInstarUpdate(state: Readonly<PeerState>, no
 }
 
 /**
- * Asks this peer's groups for permission to go down, which is called a slot. If no wait is returned, the peer may go down in the current
- * lifecycle step. Otherwise call this function again in each later step.
+ * Asks this peer's groups for a slot. If no wait is returned, the peer may go down in the current lifecycle step. Otherwise call this
+ * function again in each later step.
  */
 export function requestSlot({ state, now }: StepContext, purpose: SlotPurpose): Wait | undefined {
   const view = waitsForUpdate(state, purpose) ? undefined : slotViewIfLimited(state, purpose, now)

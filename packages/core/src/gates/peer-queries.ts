@@ -257,8 +257,8 @@ function byClass(matches: (peer: AdmittedPeerSnapshot) => boolean): Pick<RosterQ
 }
 
 /**
- * Returns the live peers whose trial of a version is inconclusive (neither passed nor failed), grouped by class. Once any peer of a class
- * has passed its trial while serving real calls, that whole class is left out.
+ * Returns the live peers whose trial of a version is inconclusive, grouped by class. Once any peer of a class has passed its trial while
+ * serving real calls, that whole class is left out.
  */
 export function findPeersWithInconclusiveTrial(
   state: Readonly<PeerState>,

@@ -4,9 +4,8 @@ import { findHaltOrFork } from '../state/stop.js'
 import { createGateWait, type Wait } from '../state/wait.js'
 
 /**
- * Allows a version if the trust metadata have not expired (R19), the version is not halted, and no conflicting version with the same number
- * exists (a fork, §1). A closed gate keeps the peer from loading or installing the version, but does not stop code that is already running
- * (P1).
+ * Allows a version if the trust metadata have not expired (R19), the version is not halted, and the version is not forked (§1). A closed
+ * gate keeps the peer from loading or installing the version, but does not stop code that is already running (P1).
  */
 export function findTrustWait(state: PeerState, version: number, now: Now): Wait | undefined {
   const block = findHaltOrFork(state, version)

@@ -1,6 +1,6 @@
-// The *coverage* of a release is a list of statements about what a peer has and has not tested before its upgrade, such as "counted the
-// data". In announcements, each statement is encoded as one letter. The full texts contain names and numbers that reveal what the peer
-// stores, so the peer shares them only if its setting `shareOutput` is on.
+// The coverage of a release is a list of statements, such as "counted the data". In announcements, each statement is encoded as one letter.
+// The full texts contain names and numbers that reveal what the peer stores, so the peer shares them only if its setting `shareOutput` is
+// on.
 
 import * as z from 'zod'
 import { type DataCount, describeCountedData, describeFinding, formatCount, ruleOf } from '@instar/formats'

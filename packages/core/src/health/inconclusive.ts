@@ -23,10 +23,7 @@ export interface ResponseStats {
 export interface InconclusiveTrial {
   readonly kind: 'refusals' | 'slowness' | 'failingRoute'
   readonly evidence: string
-  /**
-   * The route or method that fails. Its name is shown only to the operator, and to peers that are allowed to read other peers' errors
-   * (support members).
-   */
+  /** The route or method that fails. Its name is shown only to the operator, and to support members. */
   readonly route?: string
   /** Set if the route refuses calls as invalid, instead of returning errors. Instar 0.5.0 knows no other `kind` for a route. */
   readonly isRefusing?: true

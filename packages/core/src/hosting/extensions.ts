@@ -1,5 +1,5 @@
-// An extension is an upgrade that only adds to the contract. It has no code for its simulation objects, because the host derives them from
-// the old and the new contract (§7). So the host also needs a module that contains the old contract.
+// An extension has no code for its simulation objects, because the host derives them from the old and the new contract (§7). So the host
+// also needs a module that contains the old contract.
 
 import {
   classAtVersion,

@@ -1,6 +1,5 @@
-// A large roster (the stored list of known peers) takes seconds to load. No lifecycle rule runs during that time, because a gate could
-// decide wrongly from an incomplete roster (§11). The peer can still start its service early, exactly as it ran before, because that needs
-// no decision.
+// A large roster takes seconds to load. No lifecycle rule runs during that time, because a gate could decide wrongly from an incomplete
+// roster (§11). The peer can still start its service early, exactly as it ran before, because that needs no decision.
 
 import { type HostPlan, isSwitchingPhase } from '@instar/formats'
 import { buildHostPlan, computeHostGoal, listPlanBundles } from '../hosting/goal.js'
@@ -37,8 +36,8 @@ export function maybeStartServiceEarly(context: StepContext): void {
 }
 
 /**
- * Marks the roster (the list of known peers) as loaded, which lets the lifecycle rules run. The peer connects to other peers only now, so
- * the timeouts for waiting on other peers also start now.
+ * Marks the roster as loaded, which lets the lifecycle rules run. The peer connects to other peers only now, so the timeouts for waiting on
+ * other peers also start now.
  */
 export function markRosterLoaded({ state, now }: StepContext): void {
   state.isLoadingRoster = false

@@ -31,9 +31,9 @@ export function receiveAnnouncement(
 }
 
 /**
- * Returns since when a peer counts as silent (unreachable), given its new announcement. The neighbour that relays the announcement also
- * reports for how long the peer has been silent. That neighbour may lie. So its report can neither turn a live peer into a silent one, nor
- * lengthen a silence that this peer already knows of.
+ * Returns since when a peer counts as silent, given its new announcement. The neighbour that relays the announcement also reports for how
+ * long the peer has been silent. That neighbour may lie. So its report can neither turn a live peer into a silent one, nor lengthen a
+ * silence that this peer already knows of.
  */
 function computeSilentSince(
   before: RosterEntry | undefined,

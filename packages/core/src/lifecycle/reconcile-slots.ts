@@ -1,6 +1,6 @@
-// Limits how many members of a group are down at once (§3). Before a member goes down, it needs a permission from its group, called a slot.
-// This file applies the rules of roster/slots.ts to this peer. It checks the health of the peer's program, requests slots for this peer,
-// and grants slots to other members.
+// Limits how many members of a group are down at once (§3). Before a member goes down, it needs a slot from its group. This file applies
+// the rules of roster/slots.ts to this peer. It checks the health of the peer's program, requests slots for this peer, and grants slots to
+// other members.
 
 import { omitUndefined, requiredHealthyDurationMs, serviceTraitsOf, sha256Hex } from '@instar/formats'
 import { findWaitRequiredOfLastMember, listMembersNotUpgraded, slotRequestTtlMs } from '../gates/limit-gate.js'

@@ -14,10 +14,7 @@ export interface RosterEntry {
   readonly announcement: Announcement
   /** When the newest announcement arrived, by this peer's monotonic clock (§13). */
   readonly heardMonoMs: number
-  /**
-   * The monotonic time since which the peer has been silent, which means stopped, crashed or disconnected. Undefined while the peer is
-   * live, even if its announcement is old.
-   */
+  /** The monotonic time since which the peer has been silent. Undefined while the peer is live, even if its announcement is old. */
   readonly silentMonoMs?: number | undefined
   readonly admission: PeerAdmission
   /** For each version that the other peer reports as failed or inconclusive, the monotonic time at which this peer first received the report (§1). */

@@ -1,5 +1,5 @@
-// The protocol by which the members of a group agree on which of them may go down (§3). The permission to go down is called a slot. The
-// protocol is Raymond's k-mutual exclusion algorithm, and its messages are announcements.
+// The protocol by which the members of a group agree on which of them get a slot (§3). The protocol is Raymond's k-mutual exclusion
+// algorithm, and its messages are announcements.
 //
 // A member announces a request. Each other member that is up announces that it grants the request. The requesting member has a slot when
 // fewer than `limit` grants are missing. A member that is down, disconnected or slow grants nothing, and so counts against the limit.

@@ -92,7 +92,7 @@ export type CoreEvent =
       readonly silentMs?: number | undefined
       readonly admission: PeerAdmission
     }
-  /** These peers have been silent (stopped or unreachable) for `silentMs`. If `silentMs` is undefined, the peers are live. */
+  /** These peers have been silent for `silentMs`. If `silentMs` is undefined, the peers are live. */
   | { readonly fact: 'silence'; readonly peers: readonly string[]; readonly silentMs: number | undefined }
   /** The admission status of these peers has changed. Only admitted peers affect decisions (R21). */
   | { readonly fact: 'admissions'; readonly admissions: ReadonlyMap<string, PeerAdmission> }
@@ -312,7 +312,7 @@ export type SwitchOutcome =
       readonly steps?: StateMeta['steps']
     })
 
-/** The result of a rehearsal, which runs a transform on a copy of the real state (R13). */
+/** The result of a rehearsal that has run a transform (R13). */
 export type RehearsalOutcome =
   | { readonly of: 'rehearseState'; readonly ok: true; readonly rehearsed: StateRehearsalSummary }
   | {

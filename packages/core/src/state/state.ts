@@ -184,7 +184,7 @@ export interface Halt {
   readonly reason: string
 }
 
-/** An operator's hold on one version, which keeps this peer from installing that version. */
+/** An operator's hold on one version. */
 export interface OperatorHold {
   /** The hash of the held version and all earlier versions. Undefined if the peer did not know the version when the operator put it on hold. */
   readonly chainId: string | undefined
@@ -292,8 +292,8 @@ export interface VersionProgress {
    */
   isSuspected: boolean
   /**
-   * Set if the version's simulation object did not run for its whole observation period (the probation). Once the peer can load the code,
-   * it repeats the introduction of the version.
+   * Set if the version's simulation object did not run for its whole probation. Once the peer can load the code, it repeats the
+   * introduction of the version.
    */
   missedProbation: true | undefined
   /** The health statistics of this version's simulation object, from the time of its loading until the upgrade. */
@@ -312,8 +312,8 @@ export interface VersionProgress {
   /** A message that lists the configuration values that the rehearsal lacked. The upgrade is paused until the operator changes a value. */
   neededConfig: Reason | undefined
   /**
-   * The monotonic time at which the peer began to monitor the version. This is when it began to observe the simulation object (the
-   * probation), or when the trial's `stableMs` period began.
+   * The monotonic time at which the peer began to monitor the version. This is when the probation began, or when the trial's `stableMs`
+   * period began.
    */
   watchedMonoMs: number
   rehearsal: VersionRehearsalState
@@ -324,7 +324,7 @@ export interface VersionProgress {
    * peer cancels the rollback and continues this trial.
    */
   unstartedTrial?: TrialMonitor | undefined
-  /** The state of the health probe, a query that the peer calls regularly to check the version. */
+  /** The state of the health probe, which the peer sends regularly. */
   probe: ProbeState
 }
 

@@ -140,7 +140,7 @@ export function describeRejectedDescriptor({ trusted, decided }: Readonly<PeerSt
     : `the network uses another descriptor for version ${version}`
 }
 
-/** Returns the error message of a diverged peer, which has committed a version that the network does not accept. */
+/** Returns the error message of a diverged peer. */
 export function describeDivergence(state: Readonly<PeerState>, at: number): string {
   return `${describeRejectedDescriptor(state, at)}, and this peer has committed its own; it answers no call at version ${at} or above until you run \`instar peer reset\``
 }
@@ -277,7 +277,7 @@ export function findOperatorRestrictionOnService(
   return findOperatorRestriction(state, version, findInstarUpdate(state.log, version) !== undefined)
 }
 
-/** Whether the operator has put this specific version on hold, which keeps this peer from upgrading to it. A hold on all versions is ignored here. */
+/** Whether the operator has put this specific version on hold. A hold on all versions is ignored here. */
 export function isVersionOnHold({ holds, log }: Readonly<PeerState>, version: number): boolean {
   const hold = holds.get(version)
   return hold !== undefined && isSameVersion(hold.chainId, chainIdPrefixOf(log, version))
@@ -298,8 +298,8 @@ export function findHeldVersionOnPath(state: Readonly<PeerState>, version: numbe
 }
 
 /**
- * Whether two chain ids identify the same version. A chain id is a hash of a version and all earlier ones. Version numbers are not enough,
- * because two versions can share a number after a fork (§6). An undefined chain id matches any other.
+ * Whether two chain ids identify the same version. Version numbers are not enough, because two versions can share a number after a fork
+ * (§6). An undefined chain id matches any other.
  */
 function isSameVersion(a: string | undefined, b: string | undefined): boolean {
   return a === undefined || b === undefined || a === b

@@ -4,7 +4,7 @@ import type { CallStats } from '../health/evaluate-health.js'
 
 /** The launcher's report to this process: which releases of Instar it can start, and whether an update is on trial or has failed. */
 export interface LauncherReport {
-  /** The bundles (the hashes of the code) of the Instar releases that the launcher may start. */
+  /** The bundle hashes of the Instar releases that the launcher may start. */
   readonly bundles: readonly string[]
   /** Set while this process runs a new release of Instar on trial. `previous` is the release to which the peer would roll back. */
   readonly trial?: { readonly version: number; readonly previous: string } | undefined

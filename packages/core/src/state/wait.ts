@@ -2,7 +2,7 @@
 
 import { embedReasonInSentence, type ReasonOrText, type Sequence, type WaitKind } from '@instar/formats'
 
-/** A gate is a check that can block an upgrade. An upgrade can begin only while all four gates are open (§1). */
+/** An upgrade can begin only while all four gates are open (§1). */
 export const gateNames = ['trust', 'health', 'limit', 'schedule'] as const
 /** The name of a gate. */
 export type GateName = (typeof gateNames)[number]

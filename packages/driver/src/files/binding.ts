@@ -21,8 +21,8 @@ interface FolderBinding {
 }
 
 /**
- * The name of the snapshot folder, if it lies inside a folder that the operator has chosen (bound). If the snapshot folder lies next to the
- * bound folder instead, its name ends with this text.
+ * The name of the snapshot folder, if it lies inside a folder that the operator has bound. If the snapshot folder lies next to the bound
+ * folder instead, its name ends with this text.
  */
 export const snapshotsFolderName = '.instar-snapshots'
 

@@ -1,6 +1,6 @@
 // Stamps let the peer detect that its data was replaced, for example by an older copy, without reading any file of the service.
 //
-// A stamp is a counter. The peer writes it to three places, in this order:
+// The peer writes each stamp to three places, in this order:
 //
 // 1. the claim file in an adopted folder, which names the peer that uses the folder. An older copy of that folder brings an older number
 //    back.
@@ -32,14 +32,14 @@ interface Stamp extends FolderObservation {
   readonly count: number
 }
 
-/** Returns the last stamp (the counter that detects replaced data). Undefined if there is none, or if it is damaged. */
+/** Returns the last stamp. Undefined if there is none, or if it is damaged. */
 export function findStamp(stateDirectory: string): Stamp | undefined {
   const stamp = maybeParseJson(symlinkSafeFs.text(join(stateDirectory, 'stamp', 'last')) ?? '') as Stamp | undefined
   return Number.isSafeInteger(stamp?.count) ? stamp : undefined
 }
 
 /**
- * Writes a new stamp (the counter that detects replaced data), which records the current data folder as the valid one.
+ * Writes a new stamp, which records the current data folder as the valid one.
  * @param service `running` if the service can change its folder before the next stamp
  */
 export async function writeStamp(stateDirectory: string, service: 'running' | 'stopped'): Promise<void> {
@@ -61,12 +61,12 @@ export async function writeStamp(stateDirectory: string, service: 'running' | 's
   await symlinkSafeFs.sync(folder)
 }
 
-/** Deletes all stamps (the counters that detect replaced data). Call it when the peer's data is replaced on purpose. */
+/** Deletes all stamps. Call it when the peer's data is replaced on purpose. */
 export function removeStamps(stateDirectory: string): Promise<void> {
   return symlinkSafeFs.remove(join(stateDirectory, 'stamp'))
 }
 
-/** Whether the last stamp (the peer's record of its data folder) still matches the folder that a running service uses. */
+/** Whether the last stamp still matches the folder that a running service uses. */
 export function isStampCurrent(stateDirectory: string): boolean {
   const [stamp, sight] = [findStamp(stateDirectory), observeFolder(dataFolderOf(stateDirectory))]
   return stamp?.hasFiles === sight.hasFiles && stamp.identity === sight.identity

@@ -12,7 +12,7 @@ export interface ProgramLease {
   release(): void
 }
 
-/** The running program that receives requests. `revision` is the version that last changed the program's contract. */
+/** The running program that receives requests. `revision` is the revision of the program's contract. */
 interface GateTarget {
   readonly revision: number
   /** The ports of the endpoints to which the gate passes requests, by endpoint name. */
@@ -67,9 +67,9 @@ export class ProgramGate {
   }
 
   /**
-   * Returns a lease: permission to send one request directly to the running program. The program's contract must have the given `revision`
-   * (the version that last changed the contract). Returns undefined if the request must go to the host process instead. If the result is
-   * `wait`, await {@link opened} and route the request again.
+   * Returns a lease: permission to send one request directly to the running program. The program's contract must have the given `revision`.
+   * Returns undefined if the request must go to the host process instead. If the result is `wait`, await {@link opened} and route the
+   * request again.
    *
    * @param onCut called if the program must stop before the lease is released
    */

@@ -1,5 +1,5 @@
 // The rules of a replay (docs/concepts/health.md#the-replay). Good releases often drop a route or a field, or end all sessions. So those
-// differences are only reported. A release fails the replay (is caught) only for differences that no author intends, such as server errors.
+// differences are only reported. A release is caught only for differences that no author intends, such as server errors.
 
 import { isServerErrorStatus } from '@instar/core'
 import { formatDuration, ruleOf, sortFindings, type Check, type Finding } from '@instar/formats'

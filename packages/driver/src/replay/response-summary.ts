@@ -13,10 +13,7 @@ import { digestQueryResult, type ResultDigest } from './result-digest.js'
 export interface ReplayTarget {
   /** Connects to an endpoint in the rehearsal's network. Undefined if the release has no such endpoint. */
   readonly connect: (endpoint: string) => Promise<Socket> | undefined
-  /**
-   * The host process that runs the release's translators, which convert HTTP or gRPC requests between versions. Set if a request may need
-   * such a conversion.
-   */
+  /** The host process that runs the release's translators. Set if a request may need such a conversion. */
   readonly host?: IsolatedHost | undefined
   /** Starts to measure how long the release's threads run, and how long they wait for a CPU. The returned function ends the measurement. */
   readonly startCpuMeter?: () => () => { readonly runMs: number; readonly waitMs: number }
@@ -28,7 +25,7 @@ export interface ReplayTarget {
  */
 export interface SampledRead {
   readonly route: string
-  /** The revision that served the request: the version that introduced the called contract. */
+  /** The revision that served the request. */
   readonly revision: number
   /** Whether the peer has verified the caller's certificate or token. If so, the response is no evidence of what an anonymous caller may see. */
   readonly isAuthenticated?: boolean

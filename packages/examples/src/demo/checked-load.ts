@@ -111,8 +111,8 @@ export class SelfCheckingWorkload {
 }
 
 /**
- * Whether a failed call should be retried. Instar does not retry an interrupted flow (a method with several steps). The methods of this
- * store are idempotent, so its clients retry them.
+ * Whether a failed call should be retried. Instar does not retry an interrupted flow. The methods of this store are idempotent, so its
+ * clients retry them.
  */
 function isRetryable(error: unknown): boolean {
   if (!(error instanceof CallError)) return false

@@ -4,8 +4,8 @@ import twin from './v2-twin.ts'
 import { ColorSet } from './v2.ts'
 
 /**
- * Version 3 as a twin upgrade, in which the old and the new class each keep a complete state. This class adds `countByColor`, which reads
- * all elements. The state stores no counts, because Instar converts each old entry separately and so cannot compute totals.
+ * Version 3 as a twin upgrade. This class adds `countByColor`, which reads all elements. The state stores no counts, because Instar
+ * converts each old entry separately and so cannot compute totals.
  */
 class CountingColorSet extends ColorSet {
   async countByColor(): Promise<Partial<Record<Colour, number>>> {

@@ -63,8 +63,8 @@ const progressSchema = z.object({
    */
   hasFailed: z.literal(true).optional(),
   /**
-   * Set if the test run before the upgrade (the rehearsal) found a problem. Either the version responded much worse to replayed requests,
-   * or rows, files or entries were missing after the migration. Other peers treat this result like an inconclusive trial.
+   * Set if the rehearsal found a problem. Either the version responded much worse to replayed requests, or rows, files or entries were
+   * missing after the migration. Other peers treat this result like an inconclusive trial.
    */
   isCaught: z.literal(true).optional(),
   /**
@@ -98,8 +98,8 @@ const pendingSchema = progressSchema.extend({
    */
   isBlocked: z.literal(true).optional(),
   /**
-   * Set if the test run before the upgrade (the rehearsal) found that the version loses data. Unlike `isCaught`, this flag stays set after
-   * a signed order to resume the roll-out, because such an order never permits data loss.
+   * Set if the rehearsal found that the version loses data. Unlike `isCaught`, this flag stays set after a signed order to resume the
+   * roll-out, because such an order never permits data loss.
    */
   losesData: z.literal(true).optional(),
   /** Set if the peer has skipped the rehearsal. It is only for display. */
@@ -118,10 +118,7 @@ export const updatesPerAnnouncementMax = 4
 /** An announcement lists at most this many failures of superseded versions. */
 export const pastFailuresPerAnnouncementMax = 4
 
-/**
- * A member can have granted at most this many requests of other members to go down (slot requests). Further requests wait until earlier
- * ones have ended.
- */
+/** A member can have granted at most this many slot requests of other members. Further requests wait until earlier ones have ended. */
 export const slotGrantsPerMemberMax = 16
 /** A peer can be a member of at most this many of the groups that signed documents define. */
 export const groupsPerPeerMax = 16
@@ -143,7 +140,7 @@ const slotSchema = z.object({
    * be unavailable at once.
    */
   lists: z.array(shortHash).max(groupsPerPeerMax),
-  /** The id of this member's request to go down, for example to upgrade. The group's permission to do so is called a slot. */
+  /** The id of this member's request for a slot. */
   request: shortHash.optional(),
   /**
    * Set if this member lets another member upgrade first to this version. That happens if both wait for the version, and the other member
@@ -151,7 +148,7 @@ const slotSchema = z.object({
    * two would deadlock.
    */
   cedes: versionNumberSchema.optional(),
-  /** The ids of other members' requests to go down (slot requests) that this member has granted. */
+  /** The ids of other members' slot requests that this member has granted. */
   grants: z.array(shortHash).max(slotGrantsPerMemberMax)
 })
 
@@ -266,7 +263,7 @@ export type AnnouncementContent = Omit<
 export type AnnouncedSlotState = Readonly<z.infer<typeof slotSchema>>
 /** The phase of one version at another peer. */
 export type AnnouncedProgress = Readonly<z.infer<typeof progressSchema>>
-/** A version number with a prefix of its chain id, the hash that identifies the version's history (R1). */
+/** A version number with a prefix of its chain id (R1). */
 export type VersionRef = Readonly<z.infer<typeof versionRef>>
 
 /** Whether a peer reports that a version has failed at that peer. The peer may still be running the version. */

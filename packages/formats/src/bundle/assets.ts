@@ -14,7 +14,7 @@ export const assetIndexPath = 'assets.json'
  * on every file system.
  */
 export const assetFolder = 'assets'
-/** The prefix of a pinned URL, `/_instar/<id>/<path>`. Such a URL refers to an asset (a static file) of one specific release. */
+/** The prefix of a pinned URL, `/_instar/<id>/<path>`. Such a URL refers to an asset of one specific release. */
 export const pinnedAssetUrlPrefix = '/_instar/'
 
 const assetIndexSchema = z.object({
@@ -29,7 +29,7 @@ const assetIndexSchema = z.object({
   files: z.array(z.object({ path: z.string().regex(/^(\/[^/\\\p{Cc}\p{Cs}]+)+$/u), sha256: hexDigestSchema }))
 })
 
-/** The list of a class's assets: the static files that the peer's HTTP gateway serves. */
+/** The list of a class's assets. */
 export type AssetIndex = Readonly<z.infer<typeof assetIndexSchema>>
 
 /** Reads the index of a bundle's assets. Never throws. */

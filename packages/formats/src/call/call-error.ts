@@ -187,6 +187,6 @@ export function toCallError(thrown: unknown, prefix = ''): CallError {
 export interface FailedCall {
   readonly caller: string
   readonly method: string
-  /** The revision of the called contract: the version in which that contract first appeared. */
+  /** The revision of the called contract. */
   readonly revision: number
 }

@@ -99,7 +99,7 @@ export function hasContainers(program: ProgramContainerFields | undefined): bool
 }
 
 /**
- * Lists the names of the permissions (grants) that the operator must give to a program's containers.
+ * Lists the names of the grants that the operator must give to a program's containers.
  * @param which `outside` lists only the permissions to use the machine's network and devices. A rehearsal runs without those permissions
  */
 export function listRequiredGrants(program: ProgramContainerFields = {}, which: 'all' | 'outside' = 'all'): string[] {
@@ -132,8 +132,8 @@ export function formatGrantCommands(grants: readonly ContainerGrant[]): string[]
 }
 
 /**
- * Returns the `instar` command line that sets the configuration value `name`. A container's permissions (grants) are configuration values
- * too, but they are set with `instar service grant add`.
+ * Returns the `instar` command line that sets the configuration value `name`. A container's grants are configuration values too, but they
+ * are set with `instar service grant add`.
  */
 export function formatCommandToSetConfig(name: string): string {
   const grant = splitGrantName(name)

@@ -140,9 +140,8 @@ const classUpgradeSchema = z.strictObject({
    */
   compatible: z.boolean(),
   /**
-   * A list of what the upgrade adds to the contract, as text. Present only for an extension, which is an upgrade that keeps the old
-   * contract and only adds to it. An extension's module exports an ordinary class without upgrade code. The state stays unchanged, and the
-   * host generates both simulation objects (§7).
+   * A list of what the upgrade adds to the contract, as text. Present only for an extension. An extension's module exports an ordinary
+   * class without upgrade code. The state stays unchanged, and the host generates both simulation objects (§7).
    */
   adds: z.string().min(1).max(extensionDescriptionLengthMax).optional(),
   /**
@@ -225,10 +224,7 @@ export const descriptorSchema = z.strictObject({
   format: z.literal(1),
   network: hexDigestSchema,
   version: versionNumberSchema,
-  /**
-   * The hash of the version history up to the previous version (that version's chain id, at full length). In the first descriptor, this
-   * field is the network id.
-   */
+  /** The chain id of the previous version, at full length. In the first descriptor, this field is the network id. */
   previous: hexDigestSchema,
   title: z.string().min(1).max(200),
   /** The authors' text, followed by the git commit of the release; see `splitReleaseNotes`. */
@@ -249,8 +245,8 @@ export const descriptorSchema = z.strictObject({
    */
   supersedes: z.array(versionNumberSchema).max(64),
   /**
-   * Lists each replaced (superseded) version from which at least one class has no upgrade to this version. A peer that has already
-   * committed a listed version keeps running it (§4).
+   * Lists each superseded version from which at least one class has no upgrade to this version. A peer that has already committed a listed
+   * version keeps running it (§4).
    */
   withoutUpgradeFrom: z.array(versionNumberSchema).min(1).max(64).optional(),
   /**
@@ -291,8 +287,8 @@ export type ClassUpgrade = Readonly<z.infer<typeof classUpgradeSchema>>
 export type Descriptor = Readonly<Omit<z.infer<typeof descriptorSchema>, 'classes'>> & {
   readonly classes: readonly ClassUpgrade[]
   /**
-   * The hash of the complete descriptor. Present only if the peer holds just an outline, which consists of the few fields that every
-   * release of Instar can read. The peer then neither runs this version nor upgrades to a later one.
+   * The hash of the complete descriptor. Present only if the peer holds just an outline. The peer then neither runs this version nor
+   * upgrades to a later one.
    */
   readonly outlineOf?: string
 }
@@ -315,8 +311,7 @@ export function parseDescriptor(bytes: Uint8Array): Verdict<Descriptor> {
 
 /**
  * Like {@link parseDescriptor}, but also accepts a descriptor that this release of Instar cannot fully read. In that case it returns an
- * outline, which has only the fields whose format never changes. The outline fills the version's position in the history, so that the peer
- * can still receive later updates of Instar (§16).
+ * outline. The outline fills the version's position in the history, so that the peer can still receive later updates of Instar (§16).
  */
 export function parseDescriptorOrOutline(bytes: Uint8Array): Verdict<Descriptor> {
   const whole = parseDescriptor(bytes)
@@ -327,7 +322,7 @@ export function parseDescriptorOrOutline(bytes: Uint8Array): Verdict<Descriptor>
 }
 
 /**
- * Reduces a descriptor to its outline: the fields that every release can read, without class upgrades.
+ * Reduces a descriptor to its outline, which has no class upgrades.
  * @param hash the hash of the complete descriptor
  */
 export function toDescriptorOutline(whole: z.infer<typeof outlineSchema>, hash: string): Descriptor {
@@ -494,8 +489,8 @@ function validateProgramUpgrade({ newClass, program, state, transform, past, bac
 }
 
 /**
- * Checks the settings of a twin upgrade, in which both versions run side by side, each with its own state. Such an upgrade needs all three
- * of `future: 'twin'`, `past: 'twin'` and `transform: 'mapping'` (§8).
+ * Checks the settings of a twin upgrade. Such an upgrade needs all three of `future: 'twin'`, `past: 'twin'` and `transform: 'mapping'`
+ * (§8).
  */
 function validateTwin({ newClass, future, past, transform, back }: ClassUpgrade): string | undefined {
   const parts = [future === 'twin', past === 'twin', transform === 'mapping']
@@ -524,7 +519,7 @@ function validateExactRollback({ oldClass, newClass, back, ...upgrade }: ClassUp
   return `the upgrade to ${newClass} is neither a twin nor a compatible one without a transform, so it cannot roll back exactly`
 }
 
-/** Whether an upgrade is an extension: a new class without upgrade code, whose contract only adds to the old contract. */
+/** Whether an upgrade is an extension. */
 export function isExtension({ adds }: Pick<ClassUpgrade, 'adds'>): boolean {
   return adds !== undefined
 }

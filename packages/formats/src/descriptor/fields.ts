@@ -23,8 +23,7 @@ export const durationUpToDaysSchema = (days: number) =>
     .max(days * dayMs)
 
 /**
- * Which calls a simulation object receives (R11). Each simulation object passes calls to its *delegate*: either the running object, or the
- * next simulation object in the chain that leads to the running object.
+ * Which calls a simulation object receives (R11).
  *
  * - `direct`: it receives only calls to its own version.
  * - `interceptor`: it also receives all calls that are meant for its delegate.

@@ -168,8 +168,8 @@ const programFields = processFields.extend({
   /** The ports on which the program listens. Default: one endpoint with the name `port`. */
   endpoints: namedEntriesSchema(endpoint).optional(),
   /**
-   * Whether the program is started during the rehearsal, which is the dry run before an upgrade. If the value is a command, the rehearsal
-   * starts the program with that command instead of `run`. Default: true.
+   * Whether the program is started during the rehearsal. If the value is a command, the rehearsal starts the program with that command
+   * instead of `run`. Default: true.
    */
   rehearse: z.union([z.boolean(), command]).optional(),
   /**
@@ -446,8 +446,8 @@ export function validateProgram(program: unknown): string | undefined {
 }
 
 /**
- * Returns the command that starts a program in the rehearsal (the dry run before an upgrade), or undefined if the rehearsal must not start
- * the program. A rehearsal never starts a replicated program.
+ * Returns the command that starts a program in the rehearsal, or undefined if the rehearsal must not start the program. A rehearsal never
+ * starts a replicated program.
  */
 export function rehearsalCommandOf({
   rehearse,

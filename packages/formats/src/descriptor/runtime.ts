@@ -20,7 +20,7 @@ export const defaultRuntimeRequirement = '>=0.3.0'
 
 /** The host features that a bundle can require, and that older releases of Instar lack. A class upgrade lists them in `uses` (§16). */
 export const hostCapabilities = [
-  // The peer's HTTP gateway serves the assets (static files) in the bundle.
+  // The peer's HTTP gateway serves the assets in the bundle.
   'assets',
   // The host has `ctx.collections`, and maintains their indexes.
   'collections',

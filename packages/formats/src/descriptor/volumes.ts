@@ -30,7 +30,6 @@ export function describeSnapshotCoverage(program: WithVolumes, ownDatabases?: re
 
 /**
  * Returns the program with the flag `kept` set on each folder volume for which the operator has set the configuration value `kept.<name>`.
- * Such a folder is never copied, so snapshots, rollbacks and backups do not cover it.
  */
 export function markVolumesExcludedFromCopies<P extends WithVolumes>(
   program: P,

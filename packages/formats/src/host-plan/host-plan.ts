@@ -5,8 +5,8 @@ import type { CodeRef, SimulationModel, stateKinds, transformKinds } from '../de
  * The versions and the code that a host process runs (§10). A running host never loads more code, so a change usually needs a new process
  * with a new plan.
  *
- * A plan identifies each contract by its *revision*, which is the version that first defined the contract (§6). Before the peer passes a
- * call to the host, it replaces the call's version with the revision. So a new version that leaves the class unchanged needs no new plan.
+ * A plan identifies each contract by its revision (§6). Before the peer passes a call to the host, it replaces the call's version with the
+ * revision. So a new version that leaves the class unchanged needs no new plan.
  */
 export interface HostPlan {
   /** Set if the upgrade or its rollback skips a version that does not work at this peer (R4). */
@@ -34,8 +34,8 @@ export interface HostPlan {
    */
   readonly rollBack: Rollback['by'] | undefined
   /**
-   * Set if a lossless (`exact`) rollback undoes extensions, which are upgrades that only added to the contract. Lists the ids of their
-   * contracts. The old class continues with the current state.
+   * Set if a lossless (`exact`) rollback undoes extensions. Lists the ids of their contracts. The old class continues with the current
+   * state.
    */
   readonly undoneExtensions?: readonly string[]
   /**
@@ -90,8 +90,8 @@ export type Rollback =
       /** Set if no peer has the old version's code any more. The host then starts without that code. */
       readonly isLost?: true
       /**
-       * Set if the rollback undoes an extension, which is an upgrade that only added to the contract. The old class then continues with the
-       * current state, even though its contract differs from the new one.
+       * Set if the rollback undoes an extension. The old class then continues with the current state, even though its contract differs from
+       * the new one.
        */
       readonly isExtended?: true
     }
@@ -113,8 +113,8 @@ interface CallingCode extends CodeRef {
   /** The id of the contract that this code serves. */
   readonly contractId?: string
   /**
-   * Set if this code serves a contract that only adds to earlier contracts (an extension). The code may then call those earlier contracts
-   * without declaring them in `calls`.
+   * Set if this code serves the contract of an extension. The code may then call the earlier contracts that it extends without declaring
+   * them in `calls`.
    */
   readonly isExtension?: true
   /** One entry for each contract that the code declares in `calls`, in the same order. */
@@ -159,8 +159,8 @@ export interface SimulationPlan extends CallingCode {
    */
   readonly index?: number
   /**
-   * Set if the upgrade only adds to the contract (an extension). The host then generates the simulation object from the old and the new
-   * contract. The module supplies only the contract to serve.
+   * Set if the upgrade is an extension. The host then generates the simulation object from the old and the new contract. The module
+   * supplies only the contract to serve.
    */
   readonly isDerived?: true
 }
@@ -171,7 +171,7 @@ export interface UpgradeStep extends CodeRef {
   readonly program?: ProgramPlan
   readonly from: number
   readonly to: number
-  /** A prefix of the chain id of version `to`. A chain id is the hash of the version history up to that version. */
+  /** A prefix of the chain id of version `to`. */
   readonly chainId: string
   readonly transform: TransformKind
   /** The migration steps that have not been applied to the program's data, in order. They run after the transform. */
@@ -191,10 +191,7 @@ export interface UpgradeStep extends CodeRef {
   readonly isOnlyIncluded?: true
   /** Set if this step is a patch whose code is replaced by a later step. The host does not load the patch, so its bundle need not be on the disk. */
   readonly isSkipped?: true
-  /**
-   * The contract's revision before and after the upgrade. A revision is the number of the version that last changed the contract. So the
-   * two are equal if the upgrade keeps the contract.
-   */
+  /** The contract's revision before and after the upgrade. The two are equal if the upgrade keeps the contract. */
   readonly fromRevision: number
   readonly toRevision: number
 }
@@ -283,7 +280,7 @@ export interface StateMeta {
   readonly network: string
   /** The version of the object's code (`ObjectPlan.version`). */
   readonly current: number
-  /** A prefix of the chain id of version `current` (R1). A chain id is the hash of the version history up to that version. */
+  /** A prefix of the chain id of version `current` (R1). */
   readonly chainId: string
   readonly revision: number
   /** The migration steps that have been applied to a program's data. Absent until the first release with steps; see `listAppliedMigrationSteps`. */

@@ -147,7 +147,7 @@ function buildSimulationChain<S extends Side>(
  * Whether a simulation object of this model can be added to a host's chain of simulation objects, at the end farthest from the object (R7,
  * §7).
  *
- * - A `direct` simulation object can always be added. Any other model needs a delegate (its inner neighbour) that reports every change.
+ * - A `direct` simulation object can always be added. Any other model needs a delegate that reports every change.
  * - The object, shadowed simulation objects and twins report their changes. The models `direct` and `interceptor` do not.
  * - A twin must also report its own changes to its delegate, so that delegate must be the object or another twin.
  *

@@ -65,7 +65,7 @@ export interface RemotePeerAttributes extends CommonPeerAttributes {
   readonly peer: string
   /** Calls per second, in coarse steps: 0, 1, 3, 10, 30, 100, and so on. */
   readonly load: number
-  /** Whether the peer is live, or has been silent (stopped or disconnected) for at most `unreachableAfterMs`. */
+  /** Whether the peer is live, or has been silent for at most `unreachableAfterMs`. */
   readonly reachable: boolean
   /** Whether the other peer has kept this peer waiting for longer than a normal upgrade takes. */
   readonly overstays: boolean

@@ -4,9 +4,9 @@ import type { RollOutStage, SimpleStrategy, Strategy } from '../descriptor/sched
 import { formatShortPeerIds } from '../format.js'
 import type { WaveWaitReason } from './schedule-inputs.js'
 
-// Defines the order in which peers adopt a version (§2b). `sortIntoWaves` puts the peers of a class into waves, and `findReasonToWaitForWave`
-// decides when a peer may start. A roll-out goes through this order twice. In the first pass, each peer tests the version's simulation
-// object (its probation). In the second pass, each peer upgrades and runs its trial.
+// Defines the order in which peers adopt a version (§2b). `sortIntoWaves` puts the peers of a class into waves, and
+// `findReasonToWaitForWave` decides when a peer may start. A roll-out goes through this order twice. In the first pass, each peer has the
+// version's simulation object on probation. In the second pass, each peer upgrades and runs its trial.
 //
 // The sandbox for scheduling functions loads this file, so the file must not import any package.
 
@@ -113,7 +113,7 @@ export function hasWaves(strategy: Strategy): boolean {
   return buildUpgradeWaveOrder(strategy).some(step => step.type !== 'rolling' || step.group === undefined)
 }
 
-/** Returns the waves in which peers introduce a version, which means that they begin to serve it with simulation objects before they upgrade. */
+/** Returns the waves in which peers introduce a version. */
 export function buildIntroductionWaveOrder(strategy: Strategy): WaveOrder {
   return hasWaves(strategy) ? buildUpgradeWaveOrder(strategy) : defaultWaveOrder
 }

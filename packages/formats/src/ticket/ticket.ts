@@ -10,13 +10,16 @@ import { tokenSecretPattern } from '../call/token.js'
 
 /** The data that a new peer or a client needs to reach a network. People pass a ticket on as a single line of text. */
 export interface Ticket {
-  /** The network id: the hash of the first trust root (§6). */
+  /** The network id (§6). */
   readonly network: string
   /** Addresses of peers at the time when the ticket was created. Each ends with `/p2p/<peer id>`. */
   readonly addresses: readonly string[]
   /** An invitation, with which the owner of the ticket can join the network (§5). A ticket with an invitation must be kept secret. */
   readonly invitation?: TicketInvitation | undefined
-  /** The secret of a token, with which a client can call every peer. A ticket with a token is called a connection string, and must be kept secret. */
+  /**
+   * The secret of a token, with which a client can call every peer. A token turns the ticket into a connection string, which must be kept
+   * secret.
+   */
   readonly token?: string | undefined
   /** The channel that the new peer follows. Its operator cannot choose another one. */
   readonly channel?: string | undefined

@@ -13,7 +13,7 @@ export interface CalledProgram {
   readonly className: string
   /** The id of the contract that the calling release was built for; see `findCalledContractId`. */
   readonly contractId: string
-  /** The endpoints (named ports) of the called program that the caller may use. */
+  /** The endpoints of the called program that the caller may use. */
   readonly endpoints: readonly Endpoint[]
 }
 

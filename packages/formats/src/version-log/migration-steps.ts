@@ -159,8 +159,8 @@ function collectStepsByClass(log: VersionLog, descriptor: Descriptor): ReadonlyM
 }
 
 /**
- * Infers the migration steps of a release that declares none. The required steps are the migrations of its parents, the versions whose
- * changes the release contains. The optional steps are the migrations of the other versions from which the release can be installed.
+ * Infers the migration steps of a release that declares none. The required steps are the migrations of its parents. The optional steps are
+ * the migrations of the other versions from which the release can be installed.
  */
 function inferUndeclaredSteps(log: VersionLog, descriptor: Descriptor, className: string): MigrationSteps {
   const { version, classes } = descriptor

@@ -65,7 +65,7 @@ export function appendVersion(log: VersionLog, descriptor: Descriptor): VersionL
 }
 
 /**
- * Reduces a descriptor to its outline, which has only the basic fields, if it builds on a version that is itself only an outline (§16).
+ * Reduces a descriptor to its outline if it builds on a version that is itself only an outline (§16).
  *
  * The peer keeps only the outline of a descriptor that is too new for this release of Instar. Without the rest of that descriptor, the peer
  * would misread every later version of the service that builds on it.
@@ -384,8 +384,8 @@ export function findInstarUpdate(log: VersionLog, version: number): InstarUpdate
 }
 
 /**
- * Whether `release`, a release of Instar, is too old to run a version (§16). This is always true if Instar could parse only the basic
- * fields of the version's descriptor (the outline).
+ * Whether `release`, a release of Instar, is too old to run a version (§16). This is always true if Instar could parse only the outline of
+ * the version's descriptor.
  */
 export function needsNewerInstar({ descriptor }: VersionEntry, release: string): boolean {
   return descriptor.outlineOf !== undefined || !satisfiesInstarRequirement(descriptor.runtime, release)

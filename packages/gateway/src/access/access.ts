@@ -29,10 +29,7 @@ export interface CallerAuthenticatorInit {
 
 /** A caller that has passed the access check. */
 export interface AuthenticatedCaller {
-  /**
-   * The name under which the host process stores the caller's sessions, which deduplicate retried commands. Clients that share a token
-   * still have different names.
-   */
+  /** The name under which the host process stores the caller's sessions. Clients that share a token still have different names. */
   readonly caller: string
   readonly kind: CallerIdentity['kind']
   readonly token?: Token

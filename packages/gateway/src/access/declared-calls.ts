@@ -26,8 +26,8 @@ export function rejectUndeclaredCall(
     .map(each => each.version)
     .filter(version => version === running || !isOffUpgradePath(state, version))
   const first = lineage && path.find(version => declaresCallsToClass(log, callerClass, lineage.className, version))
-  // The caller's outbox (its queue of outgoing calls) drops a call that is rejected. So return the retryable error `NotYet` if a release
-  // that declares the call may still arrive.
+  // The caller's outbox drops a call that is rejected. So return the retryable error `NotYet` if a release that declares the call may still
+  // arrive.
   const notYet = (message: string) => new CallError('NotYet', { message, retryAfterMs: 200 })
   if (first !== undefined)
     return first > running && !mayInstallVersion(state, first)

@@ -24,8 +24,8 @@ import { GrpcPipe } from './grpc-pipe.js'
 import { classifyGrpcStatus, toGrpcMetadata } from './status.js'
 
 /**
- * Dispatches the gRPC calls of one connection. A call is piped to the program if no translator (a program's simulation object) changes it.
- * Any other call goes to the host process.
+ * Dispatches the gRPC calls of one connection. A call is piped to the program if no translator changes it. Any other call goes to the host
+ * process.
  *
  * For each connection of a caller, the peer opens a separate connection to the program. So the program's limit of streams per connection
  * applies to each caller separately, as it would without the peer.
@@ -148,8 +148,8 @@ function listMethodAlongChain(
 }
 
 /**
- * Returns the revision (contract version) to which a call is sent. If all simulation objects would forward the call unchanged, this is the
- * running program's revision, so that the call bypasses them. Otherwise it is the revision that the caller requested.
+ * Returns the revision to which a call is sent. If all simulation objects would forward the call unchanged, this is the running program's
+ * revision, so that the call bypasses them. Otherwise it is the revision that the caller requested.
  */
 function resolvePipedRevision(served: ServedVersionsSnapshot, target: RequestTarget): number {
   const { method, isRunning, revision } = target

@@ -26,8 +26,8 @@ import type { HttpSettings } from './settings.js'
 export interface DispatcherInit {
   readonly settings: HttpSettings
   /**
-   * The name of the program's endpoint (named port), or undefined for the main endpoint. All requests for another endpoint go directly to
-   * the running program, whatever the contract says.
+   * The name of the program's endpoint, or undefined for the main endpoint. All requests for another endpoint go directly to the running
+   * program, whatever the contract says.
    */
   readonly endpoint?: string
   readonly limits: HttpLimits

@@ -117,8 +117,7 @@ export class HttpDispatcher {
     keyed: IdempotentSendOptions | undefined
   ): Promise<BufferedResponse | undefined> | 'wait' {
     const target = resolveRequestTarget(this.#init, exchange, 'http')
-    // If a request belongs to a session, which deduplicates retries, always send it to the host process. Only the host knows whether the
-    // request has already run.
+    // If a request belongs to a session, always send it to the host process. Only the host knows whether the request has already run.
     if (keyed?.session !== undefined) return this.#callHost(exchange, target, keyed)
     let pipe: HttpPipe | undefined
     const isRead = exchange.head.verb === 'GET' || exchange.head.verb === 'HEAD'
@@ -206,8 +205,7 @@ export class HttpDispatcher {
     const contractId = exchange.head.contract && getServedContractId(this.#init.served(), version)
     const call = callHost(rpc.router, exchange, header, args, keyed?.isBound)
     const response = await awaitHttpResponse(call, method, version, contractId)
-    // The peer itself responds with status 422 if a translator (a program's simulation object) throws `Failed`. So that status does not
-    // count as an error of the caller.
+    // The peer itself responds with status 422 if a translator throws `Failed`. So that status does not count as an error of the caller.
     exchange.reportOutcome(response.status === 422 ? 'ok' : classifyHttpStatus(response.status, target), method.name)
     if (isProgram()) this.#maybeSample(exchange, target, method.name, response.status)
     exchange.reply(response)

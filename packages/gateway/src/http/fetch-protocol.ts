@@ -1,5 +1,4 @@
-// The HTTP protocol of `@instar/client/fetch`. Its requests name a contract instead of a version. Requests and responses use tagged JSON,
-// in which type tags mark values such as dates, bytes and bigints.
+// The HTTP protocol of `@instar/client/fetch`. Its requests name a contract instead of a version. Requests and responses use tagged JSON.
 
 import { CallError } from '@instar/formats'
 import { parseTaggedJson, subscriptionsPerStreamMax, type WatchedQuery } from '@instar/simulator-runtime/web'
@@ -27,8 +26,7 @@ export function parseWatchedQueries(body: string): WatchedQuery[] {
 }
 
 /**
- * Rejects a request of `@instar/client/fetch` if the service is a program, because a program cannot read that client's tagged JSON (JSON
- * with type tags for dates, bytes and bigints).
+ * Rejects a request of `@instar/client/fetch` if the service is a program, because a program cannot read that client's tagged JSON.
  * @throws CallError Disallowed
  */
 export function assertServiceIsClass(isProgram: boolean): void {

@@ -116,8 +116,8 @@ function listOneVersionPerContract({ routes, running }: ServedVersionsSnapshot):
   const current = routes.entries.find(each => each.version === running)?.revision
   let last: number | undefined
   for (const { version, revision, servedAs } of routes.entries) {
-    // Skip versions that have the running version's revision (contract), other than the running version itself. Versions of other release
-    // channels have that revision, and can appear anywhere in the list.
+    // Skip versions that have the running version's revision, other than the running version itself. Versions of other release channels
+    // have that revision, and can appear anywhere in the list.
     if (revision === undefined || servedAs !== undefined || (revision === current && version !== running)) continue
     if (revision !== last) versions.push(version)
     else if (version <= running) versions[versions.length - 1] = version

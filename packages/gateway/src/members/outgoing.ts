@@ -17,14 +17,14 @@ export interface MemberDestination {
   readonly peer: string
   readonly kind: ProxiedEndpointKind
   readonly label: Uint8Array
-  /** False if the member is known to be silent: it has announced its stop, or a search of the network has not found it. */
+  /** False if the member is known to be silent. */
   readonly isReachable: boolean
   readonly onOutcome: TunnelSocket['onOutcome']
 }
 
 /**
  * A connection is rejected if the target member has sent nothing for this long. The timeout is shorter for a member that is known to be
- * silent (down). The dial continues after the timeout, so a later connection can succeed.
+ * silent. The dial continues after the timeout, so a later connection can succeed.
  */
 const connectTimeoutMs = { live: 3000, silent: 500 }
 /** After a failed dial, connections are rejected for this time, so that a busy program cannot flood the network with dials. */

@@ -106,7 +106,7 @@ export class ChannelSubscriptions {
 
   /**
    * Checks that the channel still belongs to the caller that subscribed. Otherwise a caller whose credential was revoked could keep its
-   * subscriptions alive by sending another credential in a new hello (handshake message).
+   * subscriptions alive by sending another credential in a new hello.
    */
   #authorize({ caller }: AuthenticatedCaller): AuthenticatedCaller['token'] | CallError {
     const identity = this.#identify()

@@ -43,7 +43,7 @@ export interface OutgoingRpcInit {
   readonly versionLog: () => VersionLog
   /** Returns the versions that a peer serves, according to its last announcement. */
   readonly servedBy?: (peer: string) => readonly [number, number] | undefined
-  /** Runs on a fork: the called peer has a different signed upgrade under the same version number (§6). */
+  /** Runs if the called peer is on the other side of a fork (§6). */
   readonly onOtherHistory?: (peer: string) => void
 }
 
@@ -156,8 +156,8 @@ async function sendToContract(log: VersionLog, call: ContractCall, send: Send): 
       // Use a code that is not retried, so that the host can try another contract. A receiver that serves nothing is still starting.
       if (call.hasFallback && !call.isQueued && thrown.detail.served !== undefined)
         throw new CallError('UnknownVersion', thrown.detail)
-      // After an error that indicates a fork, retry only a call from the outbox (the persistent queue of calls). Other calls cannot wait
-      // until the holders of the root keys have resolved the fork.
+      // After an error that indicates a fork, retry only a call from the outbox. Other calls cannot wait until the holders of the root keys
+      // have resolved the fork.
       const shouldWait = forkCodes.includes(thrown.code) ? call.isQueued : mayServeLater(log, versions, thrown)
       throw shouldWait || shouldAwaitOwnSwitch(call, versions, thrown) ? new CallError('NotYet', thrown.detail) : thrown
     }

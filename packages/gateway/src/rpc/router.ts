@@ -21,7 +21,7 @@ export interface RouterInit {
   /** Returns the routing table for all versions. Runs on every call, so it must be fast. */
   readonly routes: () => RoutingTable
   readonly host: Pick<ServiceCallTarget, 'call'>
-  /** Returns the description of the methods of a revision (contract version). The router needs it to check a token's scope. */
+  /** Returns the description of the methods of a revision. The router needs it to check a token's scope. */
   readonly facadeOf?: (revision: number) => FacadeDescription | undefined
   /** Receives the outcome of every call, even if the router has refused the call. */
   readonly record: CallStatistics
@@ -71,8 +71,7 @@ export function createRouter(init: RouterInit): Router {
     if ((header.hops ?? 0) > hopsMax) throw recordFailure(caller, header, createTooManyHopsError(header), call)
     const routing = routeCall(header, init.routes(), notYetRetryAfterMs)
     if ('refusal' in routing) {
-      // Call `onHigherVersion` only if the caller is a member. A client has no trust documents (the signed lists of versions) that this
-      // peer could fetch.
+      // Call `onHigherVersion` only if the caller is a member. A client has no trust documents that this peer could fetch.
       if (routing.news && call.from === 'member' && isNotificationDue(caller)) init.onHigherVersion?.(caller, version)
       throw recordFailure(caller, header, routing.refusal, call)
     }
@@ -106,8 +105,8 @@ function createTooManyHopsError({ className, method, hops, trail }: CallHeader):
 }
 
 /**
- * The result of routing a call: the revision (contract version) that serves it, or the error that rejects it. If `news` is true, the caller
- * seems to know signed versions that this peer has not fetched yet.
+ * The result of routing a call: the revision that serves it, or the error that rejects it. If `news` is true, the caller seems to know
+ * signed versions that this peer has not fetched yet.
  */
 export type RoutingDecision =
   | { readonly revision: number; readonly isProvisional?: true }
@@ -132,8 +131,8 @@ export function routeCall(
   const route = routes.entries.find(each => each.version === version)
   if (route === undefined) return routeUnknownVersion(version, routes, retryAfterMs)
   if (header.chainId !== undefined && header.chainId !== route.chainId) {
-    // This is a fork: the caller has a different descriptor (signed upgrade) for the same version number (R20). The two peers exchange
-    // their descriptors as evidence, and refuse each other's calls.
+    // This is a fork: the caller has a different descriptor for the same version number (R20). The two peers exchange their descriptors as
+    // evidence, and refuse each other's calls.
     const message = `the caller expects a different version ${version} (chain id ${header.chainId}, here ${route.chainId}), so no call to that version or a later one is served`
     return { refusal: new CallError('Diverged', buildErrorDetail(routes, message)), news: true }
   }

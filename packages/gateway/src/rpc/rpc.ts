@@ -43,7 +43,7 @@ export interface PeerRpcServiceInit
     Omit<OutgoingRpcInit, 'self' | 'pool' | 'router' | 'subscribe'>,
     Pick<CallStatisticsInit, 'onUse'> {
   readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle'>
-  /** Returns this peer's current hello, the first message on each connection. The remote hello must have the same network id. */
+  /** Returns this peer's current hello. The remote hello must have the same network id. */
   readonly hello: () => RpcHello
   /** Returns the filter for the hellos of a private network. Undefined means that every peer and client gets the complete hello. */
   readonly helloFilter?: () => HelloFilter | undefined
@@ -147,8 +147,8 @@ export class PeerRpcService {
   }
 
   /**
-   * Resends this peer's hello (handshake message) to all connected peers. The hello lists addresses of other peers, so call this method
-   * when that list has a new entry.
+   * Resends this peer's hello to all connected peers. The hello lists addresses of other peers, so call this method when that list has a
+   * new entry.
    */
   addressesChanged(): void {
     this.#sentHello = ''
@@ -183,8 +183,8 @@ export class PeerRpcService {
     { signal, isAsked }: { signal?: AbortSignal; isAsked?: true }
   ): Promise<HelloExchangeResult> {
     let hello = this.#buildHello(peer, undefined)
-    // In a private network, the remote end's credential decides how much of this peer's hello (handshake message) it may see. The
-    // credential arrives in the remote hello, so wait for that first.
+    // In a private network, the remote end's credential decides how much of this peer's hello it may see. The credential arrives in the
+    // remote hello, so wait for that first.
     const waits = isAsked && this.#init.helloFilter?.() !== undefined
     const identify = this.#init.access.createChannelGuard(peer)
     let theirHello: RpcHello
@@ -250,16 +250,15 @@ export class PeerRpcService {
     const own = this.#init.hello()
     const filter = this.#init.helloFilter?.()
     if (filter === undefined) return own
-    // Always send at least a minimal hello (handshake message). Without one, the remote end could not make a call, and so would never
-    // receive the error that explains its rejection.
+    // Always send at least a minimal hello. Without one, the remote end could not make a call, and so would never receive the error that
+    // explains its rejection.
     return (
       filter(own, peer, theirs) ?? { format: own.format, network: own.network, role: 'peer', versions: [], instar: '' }
     )
   }
 
   /**
-   * Returns the addresses of the requested member. The result is empty if the caller may not see the addresses in this peer's hello
-   * (handshake message) either.
+   * Returns the addresses of the requested member. The result is empty if the caller may not see the addresses in this peer's hello either.
    */
   async #locate(caller: string, theirs: RpcHello, body: Uint8Array): Promise<Uint8Array> {
     const mayKnow = this.#buildHello(caller, theirs).addresses !== undefined

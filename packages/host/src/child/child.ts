@@ -37,8 +37,8 @@ import { runInCallContext } from '../protocol/watchdog-report.js'
 import { Watchdog } from '../watchdog/watchdog.js'
 
 /**
- * The main module of a host process, which runs the service's code (§10). The process loads the code, opens the state, and then serves
- * calls. The peer pauses calls only after the code is loaded, so the pause lasts only as long as opening the state.
+ * The main module of a host process (§10). The process loads the code, opens the state, and then serves calls. The peer pauses calls only
+ * after the code is loaded, so the pause lasts only as long as opening the state.
  */
 let loaded: HostLoadRequest | undefined
 let runtime: HostRuntime | undefined

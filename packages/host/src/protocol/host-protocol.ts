@@ -74,8 +74,8 @@ export interface HostRequests {
   /** Closes the state, so that another process can open it. The same process can also open it again. */
   close: Request<void, void>
   /**
-   * Deletes the old states (backups from before earlier upgrades), except those whose `generation` id is listed. Returns the remaining old
-   * states. Returns undefined if no state is open or the deletion failed.
+   * Deletes the old states, except those whose `generation` id is listed. Returns the remaining old states. Returns undefined if no state
+   * is open or the deletion failed.
    */
   keepStates: Request<readonly number[] | 'all', readonly OldStateBackup[] | undefined>
   /** Replaces the list that `ctx.members` returns. The argument comes from `encodeNetworkMembers`. The state need not be open. */
@@ -99,7 +99,7 @@ export interface HostRequests {
 export interface HostEvents {
   /** Node has started, and the host is ready for requests. No code of the service has run yet. */
   started: true
-  /** A simulation object has finished building its state. The value is the revision (contract version) that it serves. */
+  /** A simulation object has finished building its state. The value is the revision that it serves. */
   built: number
   /** The progress of a simulation object that is building its own state. The host reports every unfinished build before it responds to `open`. */
   building: TwinBuildProgress
@@ -113,7 +113,7 @@ export interface HostEvents {
   stale: readonly number[] | 'all'
   /** The counts of recently completed outgoing calls and of their errors (§15). */
   callsEnded: OutgoingCallCounts
-  /** The revisions (versions of the contract) that have pending timers; see `HostRuntimeInit.onTimers`. */
+  /** The revisions that have pending timers; see `HostRuntimeInit.onTimers`. */
   timers: readonly number[]
   /** See `HostRuntimeInit.onUnconvertedCalls`. */
   unconvertedCalls: readonly number[]
@@ -142,8 +142,8 @@ export interface HostLoadRequest extends Pick<HostRuntimeInit, 'plan' | 'network
   /** The versions that the host would serve after a rollback. Set only for a rehearsal on a copy of the state (`scratch: 'copy'`). */
   readonly back?: HostPlan
   /**
-   * The plan (the versions and their code) of the host that serves real calls. Set only for a rehearsal on a copy of the state, and only if
-   * the upgrade does not convert the state.
+   * The plan of the host that serves real calls. Set only for a rehearsal on a copy of the state, and only if the upgrade does not convert
+   * the state.
    */
   readonly running?: HostPlan
   /**

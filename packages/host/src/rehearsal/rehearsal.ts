@@ -104,7 +104,7 @@ async function startRehearsalHost(
 export interface StateRehearsalInit extends HostRehearsalInit, StateRehearsalRequest {
   /** The directory of the real state. The rehearsal's process cannot access it. */
   readonly stateDirectory: string
-  /** The plan (the versions and their code) of the host that serves real calls. Set only if the upgrade does not convert the state. */
+  /** The plan of the host that serves real calls. Set only if the upgrade does not convert the state. */
   readonly running: HostPlan | undefined
 }
 

@@ -83,8 +83,8 @@ export class FaultReporter {
   }
 
   /**
-   * Reports that a simulation object has failed. If the host has withdrawn (stopped serving) that object's version, the failure is counted
-   * only once, although every restarted host reports it again.
+   * Reports that a simulation object has failed. If the host has withdrawn that object's version, the failure is counted only once,
+   * although every restarted host reports it again.
    */
   reportSimulationFailure(host: HostProcess, { revision, role, cause, by }: SimulationObjectFailure): void {
     const className = host.facades.find(each => each.revision === revision)?.className ?? host.plan.className

@@ -28,9 +28,8 @@ export interface HostExitDiagnosis {
   /** The call during which the host failed. Undefined if no call was running, or if the call is unknown. */
   readonly by: ServedCall | undefined
   /**
-   * The call that is blamed for the exit. It is normally the same as `by`. It is undefined if the failure was in a shadow method, which
-   * applies the call's effect to a simulation object's state. The call is then not blamed, because it can run without that simulation
-   * object (P2).
+   * The call that is blamed for the exit. It is normally the same as `by`. It is undefined if the failure was in a shadow method. The call
+   * is then not blamed, because it can run without that simulation object (P2).
    */
   readonly culprit: ServedCall | undefined
 }
@@ -115,8 +114,8 @@ export function didCallCrashHost(
   { kind, blame, by, culprit }: HostExitDiagnosis,
   call: Omit<RunningCall, 'className'>
 ): boolean {
-  // Never fail a call from another peer's outbox (its persistent queue of calls). The sender would then drop the call, although a later
-  // version that fixes the crash may still be able to run it.
+  // Never fail a call from another peer's outbox. The sender would then drop the call, although a later version that fixes the crash may
+  // still be able to run it.
   if (call.session !== undefined && (call.hops ?? 0) > 0) return false
   // Blame a waiting call only if it matches the call that started the crashing code. If that call has already been responded to, none of
   // the waiting calls caused the crash.
@@ -141,8 +140,8 @@ function findSoleCall([first, ...others]: readonly RunningCall[]): ServedCall | 
 }
 
 /**
- * Whether a simulation object crashed in a shadow method, that is, while it applied another version's call to its own state. During a
- * trial, this is always false for a past simulation object, because the host cannot continue without that object.
+ * Whether a simulation object crashed in a shadow method. During a trial, this is always false for a past simulation object, because the
+ * host cannot continue without that object.
  */
 function ranAsShadow(call: ServedCall, blame: BlamedMethod | undefined, plan: HostPlan): boolean {
   if (blame?.role === 'past') return call.revision > blame.revision && plan.rollback === undefined
@@ -248,8 +247,8 @@ function describeExitAndMethods(
 }
 
 /**
- * Converts a revision (the version that last changed the contract) to the version number that users see. The two can differ, because a
- * patch gives the running code a new version but keeps its revision.
+ * Converts a revision to the version number that users see. The two can differ, because a patch gives the running code a new version but
+ * keeps its revision.
  */
 export function toDisplayedVersion(revision: number, plan: HostPlan | undefined): number {
   return revision === plan?.object.revision ? plan.object.version : revision

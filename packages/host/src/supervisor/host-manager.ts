@@ -44,7 +44,7 @@ export interface HostProcessStats extends Partial<HostMetrics> {
 
 const retryAfterMsDefault = 250
 
-/** Manages the host process of a peer, which runs the code of the service (§10). Its methods behave as `Driver` specifies. */
+/** Manages the host process of a peer (§10). Its methods behave as `Driver` specifies. */
 export class HostManager {
   readonly #init: HostManagerInit
   readonly #gate: CallGate

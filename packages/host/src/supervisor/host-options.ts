@@ -37,7 +37,7 @@ export interface HostManagerInit extends SharedHostInit {
   readonly onBuilt?: (plan: HostPlan, revision: number) => void
   /** Whether a caller is admitted to the network. Callers that are not admitted cannot evict the sessions of those that are. Default: false. */
   readonly isAdmitted?: (caller: string) => boolean
-  /** Whether the version that serves this contract revision is committed (has passed its trial); see `MethodBans`. Default: true. */
+  /** Whether the version that serves this contract revision is committed; see `MethodBans`. Default: true. */
   readonly isCommitted?: (revision: number) => boolean
   /** Returns an error if the peer currently refuses calls that can change the state (commands and flows). Queries are always served. */
   readonly refuseCommands?: () => CallError | undefined

@@ -50,12 +50,12 @@ const responseTimeoutMs = 1_000
 /** How long to wait for `keepStates`, which makes one durable write and measures the size of the remaining states. */
 const keepStatesTimeoutMs = 30_000
 
-/** Controls one host process, which runs the code of the service. All requests fail when the process ends. */
+/** Controls one host process. All requests fail when the process ends. */
 export class HostProcess {
   readonly channel: Channel
   /**
-   * The progress of each state that the host is building, keyed by revision (contract version). Each state is built either for a simulation
-   * object or for the next host process.
+   * The progress of each state that the host is building, keyed by revision. Each state is built either for a simulation object or for the
+   * next host process.
    */
   readonly building = new Map<number, TwinBuildProgress>()
   readonly exited: Promise<HostProcessExit>

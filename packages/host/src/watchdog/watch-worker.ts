@@ -152,7 +152,7 @@ function takeSnapshot(waitMs: number, onSnapshot: (snapshot: StackSnapshot) => v
     session.post('Debugger.enable')
     session.post('Debugger.pause')
   } catch {
-    // In a rehearsal (an isolated test run), the process is not allowed to use the inspector. The report then has no stack trace.
+    // In a rehearsal, the process is not allowed to use the inspector. The report then has no stack trace.
     over()
   }
 }

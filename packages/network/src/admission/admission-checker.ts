@@ -75,8 +75,8 @@ export class AdmissionChecker {
     if (admission.by === 'nothing') return admission
     if (isCertificateRevoked(state, admission)) return notAdmitted('CertificateRevoked', 'its certificate was revoked')
     if (admission.witness === undefined || !isPeerRevoked(state, admission.witness)) return admission
-    // The witness (the peer that confirmed this certificate) is revoked, so treat the certificate as unconfirmed. Otherwise an attacker
-    // with the witness's key could confirm expired invitations for ever.
+    // The witness of this certificate is revoked, so treat the certificate as unconfirmed. Otherwise an attacker with the witness's key
+    // could confirm expired invitations for ever.
     const { witness: _, ...provisional } = admission
     return { ...provisional, untilMs: verification.provisionalUntilMs ?? 0 }
   }
@@ -157,9 +157,9 @@ export function isAdmissionValid(admission: PeerAdmission, wallMs: number): bool
 }
 
 /**
- * Treats a peer as a stranger if it first appears with a provisional certificate (one created from an invitation) that has already expired.
- * The holder of an expired invitation can create any number of such backdated certificates. Without this check, these peers would appear as
- * members with an expired certificate, and operators would be asked to renew them.
+ * Treats a peer as a stranger if it first appears with a provisional certificate that has already expired. The holder of an expired
+ * invitation can create any number of such backdated certificates. Without this check, these peers would appear as members with an expired
+ * certificate, and operators would be asked to renew them.
  * @param before the admission that was recorded for the same peer so far
  */
 export function rejectBackdatedAdmission(

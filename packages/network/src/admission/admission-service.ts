@@ -234,7 +234,7 @@ export class AdmissionService {
     return this.#callbacks
   }
 
-  /** Returns the witnesses (peers named to confirm the use of an invitation) that can still confirm this peer's provisional certificate. */
+  /** Returns the witnesses that can still confirm this peer's provisional certificate. */
   #listPendingWitnesses(): readonly string[] {
     const { peer: self, trust } = this.#init
     const named = this.#certificates.findUnconfirmed()?.certificate.awaits ?? []

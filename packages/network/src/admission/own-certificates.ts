@@ -101,7 +101,7 @@ export class OwnCertificateStore {
     return this.#rank(this.#stored).some(({ certificate }) => certificate.invitation === invitation)
   }
 
-  /** Returns this peer's provisional certificate, which was created from an invitation, if a witness peer can still confirm it. */
+  /** Returns this peer's provisional certificate if a witness peer can still confirm it. */
   findUnconfirmed(): OwnCertificate | undefined {
     const all = this.#rank(this.#stored)
     const confirmed = all.flatMap(({ certificate }) => (certificate.confirmed === undefined ? [] : certificate.serial))

@@ -48,7 +48,7 @@ export interface BundleExchangeInit {
 /** A download that `keep` has started stops if the request is not repeated within this time. */
 const copyRequestTtlMs = 60_000
 
-/** Fetches bundles, which contain the code of upgrades, from other peers. Also sends complete and unfinished bundles to others. */
+/** Fetches bundles from other peers. Also sends complete and unfinished bundles to others. */
 export class BundleExchange {
   readonly #init: BundleExchangeInit
   readonly #limits: BundleFetchLimits

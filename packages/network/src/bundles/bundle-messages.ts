@@ -21,7 +21,7 @@ export const bundleRequestSchema = z.discriminatedUnion('ask', [
   requestBaseSchema.extend({ ask: z.literal('manifest'), part: z.int().min(0).max(99) }),
   // The response is a `PieceOffer` for some of these chunks.
   requestBaseSchema.extend({ ask: z.literal('offer'), chunks: chunkNumbersSchema, takesDelta: z.boolean() }),
-  // The response is a piece: a compressed batch that holds at least the first of these chunks, and usually all of them.
+  // The response is a piece that holds at least the first of these chunks, and usually all of them.
   requestBaseSchema.extend({ ask: z.literal('piece'), chunks: chunkNumbersSchema }),
   // The response is the stored delta that begins with this chunk.
   requestBaseSchema.extend({ ask: z.literal('delta'), first: z.int().min(0) }),

@@ -340,8 +340,7 @@ export class BundleDownload {
   }
 
   /**
-   * Verifies a piece (a compressed batch of chunks), and then writes its chunks (R19). Returns false if the piece is invalid, or if it
-   * lacks the first requested chunk.
+   * Verifies a piece, and then writes its chunks (R19). Returns false if the piece is invalid, or if it lacks the first requested chunk.
    */
   async #write(bytes: Uint8Array, { chunks: [first = 0] }: ChunkClaim, partial: PartialBundle): Promise<boolean> {
     const piece = decodePiece(bytes)

@@ -94,8 +94,8 @@ interface PackOptions {
 }
 
 /**
- * Compresses chunks into one batch (a piece). If a base bundle is given, the piece is a delta against that bundle. Returns undefined if a
- * chunk is missing, or if the chunks exceed the size limit.
+ * Compresses chunks into one piece. If a base bundle is given, the piece is a delta against that bundle. Returns undefined if a chunk is
+ * missing, or if the chunks exceed the size limit.
  */
 export async function compressChunksIntoPiece(
   source: ChunkSource,

@@ -7,14 +7,14 @@ import { RollCall, rollCallTicks } from './roll-call.js'
 export interface LivenessTrackerInit {
   readonly overlay: Overlay
   readonly announcements: AnnouncementService
-  /** The time from the loss of a connection until the roll call (the search for reachable members) that it triggers has ended. */
+  /** The time from the loss of a connection until the roll call that it triggers has ended. */
   readonly lostAfterMs: number
   readonly log: Logger
 }
 
 const tickMsMin = 50
 
-/** Tracks in the roster which peers are live and which are silent (presumed down). It uses this peer's connections, roll calls and syncs (§13). */
+/** Tracks in the roster which peers are live and which are silent. It uses this peer's connections, roll calls and syncs (§13). */
 export class LivenessTracker {
   readonly #init: LivenessTrackerInit
   readonly #streams: RollCallStreams
@@ -76,8 +76,8 @@ export class LivenessTracker {
   }
 
   /**
-   * Handles a member that disagrees with this peer about which peers are silent (presumed down). Triggers a roll call. Until the roll call
-   * ends, the peers in `liveThere`, which that member reports as live, are treated as live.
+   * Handles a member that disagrees with this peer about which peers are silent. Triggers a roll call. Until the roll call ends, the peers
+   * in `liveThere`, which that member reports as live, are treated as live.
    */
   handleDisagreement(liveThere: readonly string[]): void {
     const { peers, untilMs } = this.#justAbsent

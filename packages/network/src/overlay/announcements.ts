@@ -99,10 +99,7 @@ interface AnnouncementMetadata extends Pick<ReceivedAnnouncement, 'kept' | 'rece
  */
 type RateLimiters = Partial<Record<'direct' | 'hearsay', AnnouncementRateLimiter>>
 
-/**
- * Publishes this peer's announcements, and keeps the signed originals of other peers' announcements. An announcement is a signed message
- * with which a peer describes its own state (§13).
- */
+/** Publishes this peer's announcements, and keeps the signed originals of other peers' announcements (§13). */
 export class AnnouncementService {
   readonly #init: AnnouncementServiceInit
   /**
@@ -142,8 +139,8 @@ export class AnnouncementService {
   }
 
   /**
-   * Restores the stored announcements. Each of their senders is treated as silent (presumed down) until a connection, an announcement or a
-   * roll call shows that it is up. Call this before the overlay starts.
+   * Restores the stored announcements. Each of their senders is treated as silent until a connection, an announcement or a roll call shows
+   * that it is up. Call this before the overlay starts.
    */
   async start(signal?: AbortSignal): Promise<void> {
     await loadStoredRoster({ ...this.#init, signal }, stored => {

@@ -93,8 +93,8 @@ export class TrustUpdateTopic {
     const { trust, overlay } = this.#init
     if (verdict.verdict === 'ignore' && verdict.code === 'NeedsNewerTrust')
       verdict = await this.#fetchMissingAndSubmit(message.value, data.length, from)
-    // If the message names a descriptor (an upgrade's signed description) that this peer lacks, fetch the descriptor before relaying the
-    // message. The next receivers will request the descriptor from this peer.
+    // If the message names a descriptor that this peer lacks, fetch the descriptor before relaying the message. The next receivers will
+    // request the descriptor from this peer.
     else if (
       verdict.verdict !== 'reject' &&
       trust.missingDescriptors().some(each => each.version <= message.value.heads.descriptors)

@@ -7,7 +7,7 @@ export class ReceivedAnnouncement {
   /** The decoded announcement, without its certificate. */
   readonly statement: Announcement
   readonly admission: PeerAdmission
-  /** How long the announcing peer has been silent (stopped or unreachable), or 0 if it is live. */
+  /** How long the announcing peer has been silent, or 0 if it is live. */
   readonly silentMs: number
   /** When the announcement arrived, by this peer's clock. */
   readonly receivedAtMs: number

@@ -53,7 +53,7 @@ export interface RelayLoad {
 interface Circuit {
   readonly stream: Stream
   readonly target: Connection
-  /** If a stranger (a non-member) opened this relayed connection, the stranger's IP address. Undefined if a member opened it. */
+  /** If a stranger opened this relayed connection, the stranger's IP address. Undefined if a member opened it. */
   readonly stranger: string | undefined
 }
 

@@ -45,7 +45,7 @@ export const auditEvents = [
 
 type AuditEvent = (typeof auditEvents)[number]
 
-/** The content of a log line. An entry about a version contains the version number and a prefix of its chain id (the hash of its history, R1). */
+/** The content of a log line. An entry about a version contains the version number and a prefix of its chain id (R1). */
 export interface AuditEntry {
   readonly event: AuditEvent
   readonly [field: string]: Json

@@ -27,7 +27,7 @@ export interface DataDirectory {
    * latest run (§13).
    */
   readonly bootEpoch: number
-  /** Stores a boot epoch (the count of starts), so that the next startup uses a higher one. Resolves when the value is on disk. */
+  /** Stores a boot epoch, so that the next startup uses a higher one. Resolves when the value is on disk. */
   keepEpoch(epoch: number): Promise<void>
   readonly store: PeerDatabase
   readonly audit: AuditLog
@@ -135,10 +135,7 @@ async function openLockedStore(paths: DataPaths): Promise<PeerDatabase> {
   }
 }
 
-/**
- * Increments the epoch (the count of starts), and stores it before use. If two runs shared an epoch, other peers could not tell their
- * announcements apart.
- */
+/** Increments the epoch, and stores it before use. If two runs shared an epoch, other peers could not tell their announcements apart. */
 async function incrementBootEpoch(store: PeerDatabase): Promise<number> {
   const stored = await store.readValue(bootEpochKey)
   const epoch = (stored === undefined ? 0 : Number(Buffer.from(stored).toString('utf8'))) + 1

@@ -21,10 +21,7 @@ export function toRosterStamp({
   return [peer, epoch, seq, silentMs === 0]
 }
 
-/**
- * Returns the stamps (short identifiers of announcements) that two members compare in a sync. There is one stamp for each admitted peer,
- * including this peer.
- */
+/** Returns the roster stamps that two members compare in a sync. There is one stamp for each admitted peer, including this peer. */
 export function listRosterStamps(announcements: AnnouncementService): RosterStamp[] {
   return listOwnStamp(announcements).concat(announcements.passedOn().map(toRosterStamp))
 }
@@ -90,8 +87,8 @@ export function buildRosterCompareRequest(
 }
 
 /**
- * Builds a `compare` request that asks only for the failure reports (announcements of failed or inconclusive versions) that this peer
- * lacks. It lists no roster bucket, so the response contains no other announcements.
+ * Builds a `compare` request that asks only for the failure reports that this peer lacks. It lists no roster bucket, so the response
+ * contains no other announcements.
  */
 export function buildFailureReportsRequest(
   announcements: AnnouncementService,
@@ -117,8 +114,8 @@ function hashReport({ statement }: ReceivedAnnouncement): string {
 
 /**
  * Builds the response to a `compare` request: the announcements that the requesting peer lacks, up to the size limit of a message. Failure
- * reports (announcements of failed or inconclusive versions) from all buckets come first. The announcements of the peers that the request
- * lists come next. The rest are in random order, because a newcomer chooses its version from this sample (§14).
+ * reports from all buckets come first. The announcements of the peers that the request lists come next. The rest are in random order,
+ * because a newcomer chooses its version from this sample (§14).
  *
  * @param sent - the failure reports already sent to the requesting peer. It is used if the request does not list the reports that the peer
  *   has. This function adds the reports that it sends. If `sent` and the request's list are both missing, failure reports get no priority,
@@ -182,8 +179,8 @@ export function isResponsePossiblyTruncated({ announcements }: RosterCompareResp
 const sampleSizePerClass = 20
 
 /**
- * Orders peers so that the start of the list is a good sample. A few peers of each class come first. Live peers come before silent
- * (unreachable or stopped) ones. Otherwise the order is random.
+ * Orders peers so that the start of the list is a good sample. A few peers of each class come first. Live peers come before silent ones.
+ * Otherwise the order is random.
  */
 export function orderPeersForSampling<Peer extends { readonly admission: PeerAdmission }>(
   peers: readonly Peer[],

@@ -67,7 +67,7 @@ export class SyncCredentialManager implements MembershipPrivacy {
 
   /**
    * Whether a peer is a lapsed member: it has presented a certificate that has expired, but is neither revoked nor backdated. Such a peer
-   * still runs the service, so it must still receive halts (orders that stop a version).
+   * still runs the service, so it must still receive halts.
    */
   isLapsed(peer: string): boolean {
     const { admission, announcements, wallMs } = this.#init
@@ -97,10 +97,7 @@ export class SyncCredentialManager implements MembershipPrivacy {
     return this.#init.wallMs() < this.#validUntilMs(peer, credential)
   }
 
-  /**
-   * Whether a credential proves that a peer may read this peer's name and failure output. Only authors and support members (members that
-   * are trusted with such details) may.
-   */
+  /** Whether a credential proves that a peer may read this peer's name and failure output. Only authors and support members may. */
   allowsReadingDetails(peer: string, credential: SyncCredential): boolean {
     const isSupport = effectiveAdmissionRules(this.#init.trusted()).support.has(peer)
     return (isSupport || credential.pass !== undefined) && this.isValid(peer, credential)
@@ -131,14 +128,14 @@ export class SyncCredentialManager implements MembershipPrivacy {
     if (!this.isOpenNetwork()) setAndEvictOldest(this.#treatsAsStranger, peer, isWithheld, peersMax)
   }
 
-  /** Whether the other peer treated this peer as a stranger (a non-member) in its last response. */
+  /** Whether the other peer treated this peer as a stranger in its last response. */
   isRefusedBy(peer: string): boolean {
     return this.isPrivate() && this.#treatsAsStranger.get(peer) === true
   }
 
   /**
-   * Whether this peer is treated as a stranger (a non-member) by all known peers that have responded. In that case, they also withhold the
-   * trust documents that would show why it is not admitted.
+   * Whether this peer is treated as a stranger by all known peers that have responded. In that case, they also withhold the trust documents
+   * that would show why it is not admitted.
    */
   isRefusedByAll(): boolean {
     const { announcements } = this.#init

@@ -1,6 +1,5 @@
-// Two neighbours compare their rosters (their lists of known peers) by stamps, which are short identifiers of announcements. The comparison
-// has up to three steps, and stops as soon as the rosters match. First they compare one hash of all stamps, then one hash for each bucket
-// of stamps, and finally the stamps in the buckets that differ.
+// Two neighbours compare their rosters by roster stamps. The comparison has up to three steps, and stops as soon as the rosters match.
+// First they compare one hash of all stamps, then one hash for each bucket of stamps, and finally the stamps in the buckets that differ.
 
 import { hash } from 'node:crypto'
 import { crc32 } from 'node:zlib'
@@ -20,20 +19,14 @@ export function computeRosterBucketIndex(peer: string, bucketCount: number): num
   return crc32(peer) % bucketCount
 }
 
-/**
- * Splits the roster stamps (short identifiers of announcements) into buckets, and returns one hash for each bucket. The order of the stamps
- * does not matter.
- */
+/** Splits the roster stamps into buckets, and returns one hash for each bucket. The order of the stamps does not matter. */
 export function computeRosterDigest(stamps: readonly RosterStamp[], bucketCount: number): string[] {
   if (bucketCount === 1) return [hashRosterStamps(stamps)]
   const buckets = Map.groupBy(stamps, stamp => computeRosterBucketIndex(stamp[0], bucketCount))
   return Array.from({ length: bucketCount }, (_, index) => hashRosterStamps(buckets.get(index) ?? []))
 }
 
-/**
- * Returns one hash for a set of roster stamps (short identifiers of announcements), such as those of one bucket. The order of the stamps
- * does not matter.
- */
+/** Returns one hash for a set of roster stamps, such as those of one bucket. The order of the stamps does not matter. */
 export function hashRosterStamps(stamps: readonly RosterStamp[]): string {
   const lines = stamps.map(stamp => `${stamp[0]} ${stamp[1]} ${stamp[2]} ${stamp[3]}`).sort()
   return hash('sha256', lines.join('\n'), 'base64url').slice(0, 12)

@@ -113,9 +113,9 @@ export class SyncExchangeRunner {
     overlay.on('left', peer => this.#synced.delete(peer))
     // A peer that has sent a new document is no longer suspected of false claims.
     trust.onChange((_, from) => this.#falseClaims.clear(from))
-    // In a private network, gossip reaches neither strangers nor lapsed members (whose certificates have expired), so sync with them
-    // directly. A stranger may be a former member that lost its admission when the admission keys changed, and it needs the new keys to
-    // rejoin. A lapsed member still needs to receive halts.
+    // In a private network, gossip reaches neither strangers nor lapsed members, so sync with them directly. A stranger may be a former
+    // member that lost its admission when the admission keys changed, and it needs the new keys to rejoin. A lapsed member still needs to
+    // receive halts.
     trust.onChange(({ role }) => {
       const isFor = (peer: string): boolean =>
         role === 'root' || role === 'targets' || (role === 'halt' && this.#init.credentials?.isLapsed(peer) === true)

@@ -39,10 +39,7 @@ export interface SyncExchangeInit {
    * omitted, no peer receives this data.
    */
   readonly credentials?: SyncCredentialManager
-  /**
-   * Returns this peer's name and the output of its failures. They are sent only to authors and support members (members that may read other
-   * peers' errors).
-   */
+  /** Returns this peer's name and the output of its failures. They are sent only to authors and support members. */
   details?(): PeerSupportDetails
   onClock?(peer: string, theirMs: number): void
   /** Runs if the other peer seems to have trust documents that this peer lacks. */

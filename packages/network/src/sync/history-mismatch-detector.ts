@@ -15,10 +15,7 @@ export class HistoryMismatchDetector {
   readonly #init: HistoryMismatchDetectorInit
   readonly #isPullDue: (peer: string) => boolean
 
-  /**
-   * Syncs with any peer whose version history differs from this peer's. The documents of the two peers together prove that a version was
-   * signed twice (a fork, R20).
-   */
+  /** Syncs with any peer whose version history differs from this peer's. The documents of the two peers together prove a fork (R20). */
   constructor(init: HistoryMismatchDetectorInit) {
     this.#init = init
     this.#isPullDue = createThrottle<string>({ spanMs: pullThrottleMs, now: init.now })

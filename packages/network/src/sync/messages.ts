@@ -49,8 +49,8 @@ export interface PullDocumentsRequest extends Header<'pull'> {
 }
 
 /**
- * A peer's name and the output of its failures. The peer sends them only to authors and support members (members that may read other peers'
- * errors). For any other requester, both fields are absent.
+ * A peer's name and the output of its failures. The peer sends them only to authors and support members. For any other requester, both
+ * fields are absent.
  */
 export interface PeerSupportDetails {
   readonly name?: string | undefined
@@ -117,21 +117,21 @@ const helloSchema = z.object({
   heads: z.unknown(),
   peers: z.array(peerSchema).max(peersPerHelloMax),
   /**
-   * Hashes of the sender's roster (its list of peers and their announcements). A request has at most one hash, which covers the whole
-   * roster. A response has one hash for each bucket of the roster, or none if the two rosters are equal.
+   * Hashes of the sender's roster. A request has at most one hash, which covers the whole roster. A response has one hash for each bucket
+   * of the roster, or none if the two rosters are equal.
    */
   digest: z.array(z.string().max(64)).max(rosterBucketsMax),
   /**
-   * Used only in a request. If the sender already has an announcement from the receiver, this is its stamp (short identifier). The response
-   * then omits that announcement.
+   * Used only in a request. If the sender already has an announcement from the receiver, this is its roster stamp. The response then omits
+   * that announcement.
    */
   known: stampsSchema,
   certificates: z.array(certificateSchema).max(certificatesMax).default([]),
   /** The sender's proof that it is a member or an author. It is left out if the sender knows that the network is not private. */
   credential: credentialSchema.optional(),
   /**
-   * Set if the network is private, and the sender treats the receiver as a stranger (a non-member). This hello message then contains
-   * nothing about members.
+   * Set if the network is private, and the sender treats the receiver as a stranger. This hello message then contains nothing about
+   * members.
    */
   isWithheld: z.boolean().optional()
 })
@@ -143,11 +143,11 @@ const headerSchema = z.discriminatedUnion('type', [
     type: z.literal('compare'),
     bucketCount: z.int().min(1).max(rosterBucketsMax),
     buckets: z.array(z.int()).max(rosterBucketsMax),
-    /** The stamps (short identifiers) of the announcements that the sender already has in the listed buckets. */
+    /** The roster stamps of the announcements that the sender already has in the listed buckets. */
     known: stampsSchema,
     /**
-     * A hash of each failure report (an announcement of a failed or inconclusive version) that the sender already has, in any bucket. It is
-     * left out if the sender is still joining and needs a random sample of announcements, or if the list would be too long.
+     * A hash of each failure report that the sender already has, in any bucket. It is left out if the sender is still joining and needs a
+     * random sample of announcements, or if the list would be too long.
      */
     reports: z.array(z.string().max(64)).max(failureReportsPerRequestMax).optional()
   }),
@@ -156,8 +156,8 @@ const headerSchema = z.discriminatedUnion('type', [
     /** For each announcement: how many seconds its peer has been silent, or 0 if it is live. */
     silences: z.array(z.int().min(0)).max(rosterStampsPerMessageMax),
     /**
-     * The sender's stamps (short identifiers of announcements) for the peers whose liveness is disputed: one side considers them live, and
-     * the other side considers them silent.
+     * The sender's roster stamps for the peers whose liveness is disputed: one side considers them live, and the other side considers them
+     * silent.
      */
     disputed: stampsSchema
   }),

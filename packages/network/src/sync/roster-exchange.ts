@@ -33,10 +33,7 @@ const yieldEveryMs = 4
 /** Digests are cached only briefly, because a certificate can expire without a change to the roster. */
 const digestCacheTtlMs = 10_000
 
-/**
- * Compares rosters (the lists of known peers and their announcements) during a sync exchange. It both sends and serves the requests. One
- * instance handles all neighbours.
- */
+/** Compares rosters during a sync exchange. It both sends and serves the requests. One instance handles all neighbours. */
 export class RosterExchange {
   readonly #init: RosterExchangeInit
   #cached: { digests: RosterDigests; revision: number; own: Uint8Array | undefined; untilMs: number } | undefined

@@ -85,8 +85,8 @@ export class SyncService {
   }
 
   /**
-   * Sets the function that provides this peer's name and the output of its failures. Only authors and support members (members that may
-   * read other peers' errors) can request these details.
+   * Sets the function that provides this peer's name and the output of its failures. Only authors and support members can request these
+   * details.
    */
   setDetailsProvider(details: () => PeerSupportDetails): void {
     this.#details = details

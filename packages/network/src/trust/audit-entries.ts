@@ -5,8 +5,8 @@ import type { AuditEntry } from '../store/audit-line.js'
 const chainIdPrefixLength = 16
 
 /**
- * Returns the fields with which an audit entry names the network's newest version: its number, and a prefix of its chain id (the hash of
- * its history, R1). Returns an empty object before version 1 exists.
+ * Returns the fields with which an audit entry names the network's newest version: its number, and a prefix of its chain id (R1). Returns
+ * an empty object before version 1 exists.
  */
 export function buildNewestVersionAuditFields(state: TrustState): {
   readonly version?: number

@@ -2,8 +2,8 @@ import { omitUndefined, parseDescriptorOrOutline } from '@instar/formats'
 import type { TrustHeads, TrustState } from '@instar/signer/internal'
 
 /**
- * Whether a trust document is, or may be, the descriptor of an upgrade to a program (existing software). Such a descriptor contains the
- * program's command lines, which only members may see.
+ * Whether a trust document is, or may be, the descriptor of an upgrade to a program. Such a descriptor contains the program's command
+ * lines, which only members may see.
  */
 export function isMembersOnlyDocument(document: Uint8Array): boolean {
   let isPrivate = membersOnlyCache.get(document)

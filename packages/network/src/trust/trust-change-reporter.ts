@@ -142,8 +142,8 @@ export class TrustChangeReporter {
 }
 
 /**
- * Returns a stable id for the event that lifted a halt (an order that stops a version). If a signed `resume` order lifted the halt, the id
- * is that order's time. Otherwise newer trust documents have invalidated the halt, and the id consists of their revision numbers.
+ * Returns a stable id for the event that lifted a halt. If a signed `resume` order lifted the halt, the id is that order's time. Otherwise
+ * newer trust documents have invalidated the halt, and the id consists of their revision numbers.
  */
 function computeHaltEndId(state: TrustState, version: number): string {
   const { roots, targets, halt } = state

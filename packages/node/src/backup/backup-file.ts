@@ -177,9 +177,9 @@ async function applyQueuedCallsChoice(
 }
 
 /**
- * Copies the peer's count of starts (the boot epoch), its certificates and any newer trust documents from the old data directory into the
- * restored one. Otherwise a restore could undo a halt, a key revocation (R19) or a renewed membership. The peer could also reuse the
- * sequence numbers of earlier announcements.
+ * Copies the peer's epoch, its certificates and any newer trust documents from the old data directory into the restored one. Otherwise a
+ * restore could undo a halt, a key revocation (R19) or a renewed membership. The peer could also reuse the sequence numbers of earlier
+ * announcements.
  */
 async function carryOverNewerRecords(old: DataDirectory, restored: DataDirectory): Promise<void> {
   await restored.keepEpoch(Math.max(old.bootEpoch, restored.bootEpoch))

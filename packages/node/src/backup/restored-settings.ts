@@ -26,7 +26,7 @@ import type { BackupMetadata } from './copy-peer.js'
 export interface BackupSettingDifferences {
   readonly staying: readonly string[]
   readonly returning: readonly string[]
-  /** One sentence for each volume (a named folder of the program) whose location the restore changes. */
+  /** One sentence for each volume whose location the restore changes. */
   readonly rebound: readonly string[]
   /**
    * The databases that the backup does not cover, although only this peer's program uses them. The restore leaves these databases
@@ -81,8 +81,8 @@ function listOwnDatabases(values: Readonly<Record<string, unknown>>): string[] {
 }
 
 /**
- * Appends the operator's current policy and current blocks on upgrades (holds) to the journal of an unpacked backup. Returns the names of
- * the policy rules that differ from the backup's rules.
+ * Appends the operator's current policy and holds to the journal of an unpacked backup. Returns the names of the policy rules that differ
+ * from the backup's rules.
  */
 async function carryOverPolicy(present: DataPaths, unpacked: DataPaths): Promise<string[]> {
   const old = await readStoredOperatorRestrictions(unpacked)

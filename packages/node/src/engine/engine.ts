@@ -19,8 +19,8 @@ export interface EngineInit {
   readonly config: PeerConfig
   readonly journal: Pick<Journal, 'append' | 'compact' | 'bytes'>
   /**
-   * Starts an effect (an action that the core requested) and returns immediately. The result reaches the core later through `input`. The
-   * engine handles the effects `persist` and `wake` itself.
+   * Starts an effect and returns immediately. The result reaches the core later through `input`. The engine handles the effects `persist`
+   * and `wake` itself.
    */
   readonly perform: (effect: Effect) => void
   readonly onEntries?: (entries: readonly JournalEntry[]) => void

@@ -8,7 +8,7 @@ import type { StateRehearsalProgress, SwitchStageDetail } from '@instar/driver'
  * The events that a peer's components exchange. Using events avoids circular dependencies, so the components can be created in sequence.
  */
 interface Events {
-  /** The core has decided on an action (an effect), which is carried out now. */
+  /** The core has decided on an effect, which is carried out now. */
   readonly effect: [effect: Effect]
   readonly stateChanged: []
   /** The status has changed for a reason other than a change in the core's state. */

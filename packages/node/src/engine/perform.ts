@@ -67,7 +67,7 @@ export interface EffectRunnerInit {
   readonly onPause: (version: number | undefined, pauseMs: number) => void
 }
 
-/** Carries out the actions (effects) that the core has decided on (§11). Every action is idempotent. If the peer is stopping, results are dropped. */
+/** Carries out the effects that the core has decided on (§11). Every effect is idempotent. If the peer is stopping, results are dropped. */
 export class EffectRunner {
   readonly #init: EffectRunnerInit
   /** The running actions that the core can cancel, by id. */

@@ -97,8 +97,8 @@ function listProgramTargets(
 }
 
 /**
- * Lists the health checks for a class's listeners. Each check calls the class's probe (its health query) if possible. Otherwise it requests
- * the class's contract, which also tests the host process.
+ * Lists the health checks for a class's listeners. Each check calls the class's probe if possible. Otherwise it requests the class's
+ * contract, which also tests the host process.
  */
 async function listClassTargets(parts: ListenerCheckDependencies, at: RunningClass): Promise<CheckTarget[]> {
   const { engine, endpoints, driver, signal } = parts

@@ -1,6 +1,5 @@
-// In a large network, the service starts before the stored list of the other peers (the roster) is loaded (§11). The components that read
-// the roster wait until it is loaded. These are the upgrade logic, the network, the control API and the events. A service that reads the
-// list of members waits too.
+// In a large network, the service starts before the stored roster is loaded (§11). The components that read the roster wait until it is
+// loaded. These are the upgrade logic, the network, the control API and the events. A service that reads the list of members waits too.
 
 import { readFile } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -15,8 +14,8 @@ import {
 import type { PeerComponents } from './parts.js'
 
 /**
- * If the roster (the list of the other peers) has at most this many members, it is loaded before the service starts. Loading such a roster
- * takes less time than starting a host process.
+ * If the roster has at most this many members, it is loaded before the service starts. Loading such a roster takes less time than starting
+ * a host process.
  */
 export const earlyStartRosterSizeThreshold = 200
 /**
@@ -34,8 +33,8 @@ const heldCallsGraceMs = 250
 const membersAccessPattern = /(?:\.\s*|\[\s*["'`])members\b|[{,]\s*members\s*(?::\s*[\w$]+\s*)?[,}]/
 
 /**
- * Starts the service early, before the list of the other peers (the roster) is loaded. Two conditions must hold: the start needs no new
- * decision by the core, and the service does not read the list of members. Returns whether the start has begun.
+ * Starts the service early, before the roster is loaded. Two conditions must hold: the start needs no new decision by the core, and the
+ * service does not read the list of members. Returns whether the start has begun.
  */
 export async function maybeStartServiceBeforeLoadingRoster({
   engine,

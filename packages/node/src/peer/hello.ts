@@ -50,8 +50,8 @@ export function buildOwnRpcHello(
 }
 
 /**
- * Removes all information about members from a hello, the first message on a connection. In a private network, a peer that accepts callers
- * without a credential sends them this reduced hello.
+ * Removes all information about members from a hello. In a private network, a peer that accepts callers without a credential sends them
+ * this reduced hello.
  */
 export function redactMembershipFromHello({
   addresses: _,
@@ -64,8 +64,8 @@ export function redactMembershipFromHello({
 }
 
 /**
- * Returns the revoked peers to list in the hello, the first message on a connection. If there are too many, it prefers the peers from which
- * this peer has recently received announcements.
+ * Returns the revoked peers to list in the hello. If there are too many, it prefers the peers from which this peer has recently received
+ * announcements.
  */
 export function listRevokedPeersForHello({ state }: Engine, trusted: TrustState): string[] {
   const heard = state.roster

@@ -331,8 +331,8 @@ export class Peer extends PeerEventTarget {
   }
 
   /**
-   * Starts the core and loads the roster, which is the list of all other peers. In a large network, the service already serves calls while
-   * the roster loads. Components that read the roster must therefore be started after this method.
+   * Starts the core and loads the roster. In a large network, the service already serves calls while the roster loads. Components that read
+   * the roster must therefore be started after this method.
    */
   async #startCoreWithRoster(): Promise<void> {
     const parts = this.#parts

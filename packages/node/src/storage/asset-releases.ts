@@ -151,8 +151,7 @@ export class WebAssetTracker {
 
   #load({ version, bundle }: AssetRelease): AssetSet | undefined {
     const { state, bundles, log } = this.#init
-    // Look the upgrade up by its bundle too. After a fork (two releases with the same version number) is resolved, the number may belong to
-    // the other release (§6).
+    // Look the upgrade up by its bundle too. After a fork is resolved, the number may belong to the other release (§6).
     const upgrade = state().log[version - 1]?.descriptor.classes.find(each => each.bundle === bundle)
     if (upgrade === undefined || !bundles.has(bundle)) return undefined
     if (this.#loaded.has(bundle)) return this.#loaded.get(bundle)

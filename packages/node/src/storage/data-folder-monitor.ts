@@ -28,14 +28,14 @@ export interface DataFolderMonitorInit {
 
 const checkIntervalMs = 1000
 /**
- * How often the peer writes a stamp, which is an increasing counter, into its data. An outdated stamp reveals that the data was replaced by
- * an older copy. After a crash, a copy that was made since the last stamp goes unnoticed.
+ * How often the peer writes a stamp into its data. An outdated stamp reveals that the data was replaced by an older copy. After a crash, a
+ * copy that was made since the last stamp goes unnoticed.
  */
 const stampIntervalMs = 60_000
 
 /**
- * Detects when the data of a running peer is missing or was replaced by a copy. To recognise a copy, it periodically writes an increasing
- * counter, called a stamp, into the data.
+ * Detects when the data of a running peer is missing or was replaced by a copy. To recognise a copy, it periodically writes a stamp into
+ * the data.
  */
 export class DataFolderMonitor {
   /** Whether the peer's own disk was full at the last check. */
@@ -82,7 +82,7 @@ export class DataFolderMonitor {
     }
   }
 
-  /** Makes the next check write a new stamp into the data, even if none is due. The stamp is the counter by which the peer detects replaced data. */
+  /** Makes the next check write a new stamp into the data, even if none is due. */
   requestStamp(): void {
     this.#stampDueMs = 0
   }

@@ -417,7 +417,7 @@ function assertOldTopicsArePublished(
 }
 
 /**
- * Returns warnings about unexpected effects of the new release on earlier twins (upgrades that run the old and the new class side by side).
+ * Returns warnings about unexpected effects of the new release on earlier twins.
  *
  * @param log all versions, with the new upgrade as the last one
  * @param lowestServed the lowest version that a live peer serves
@@ -427,8 +427,8 @@ export function listTwinWarnings(log: VersionLog, lowestServed: number): string[
 }
 
 /**
- * Warns if the release supersedes a twin upgrade, in which the old and the new class each have their own state. Data is then lost at peers
- * that already serve the twin's version but have not upgraded to it, because they delete that version's state.
+ * Warns if the release supersedes a twin upgrade. Data is then lost at peers that already serve the twin's version but have not upgraded to
+ * it, because they delete that version's state.
  */
 function warnOfSupersededTwins(log: VersionLog): string[] {
   return (log.at(-1)?.descriptor.supersedes ?? [])
@@ -440,8 +440,8 @@ function warnOfSupersededTwins(log: VersionLog): string[] {
 }
 
 /**
- * Warns if the release forces peers to stop serving an old version through a twin, which runs the old class beside the new one. This
- * happens if the new upgrade has a transform but keeps the contract.
+ * Warns if the release forces peers to stop serving an old version through a twin. This happens if the new upgrade has a transform but
+ * keeps the contract.
  */
 function warnOfRetiredTwins(log: VersionLog, lowestServed: number): string[] {
   const version = log.length

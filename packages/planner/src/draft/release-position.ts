@@ -91,10 +91,7 @@ export function computeReleaseAncestry(
   return { channels: bases, mainBase, supersedes, includes }
 }
 
-/**
- * Returns the parents of the new release: the versions whose changes it contains. These are its base in each channel, and the versions in
- * `includes`.
- */
+/** Returns the parents of the new release. These are its base in each channel, and the versions in `includes`. */
 export function listReleaseParents({ channels = {}, mainBase, includes }: ReleaseAncestry): readonly number[] {
   return [...new Set([mainBase, ...Object.values(channels), ...includes])]
 }

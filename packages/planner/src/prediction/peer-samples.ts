@@ -24,8 +24,8 @@ export interface PeerSample {
  */
 const kindsMax = 16
 /**
- * The target number of samples (sets of similar peers). Each sample costs at least one run of a scheduling function. Normally a sample
- * covers one of the `rollOutPositionBuckets`. If there are many kinds of peers, a sample covers several buckets, to stay near this target.
+ * The target number of samples. Each sample costs at least one run of a scheduling function. Normally a sample covers one of the
+ * `rollOutPositionBuckets`. If there are many kinds of peers, a sample covers several buckets, to stay near this target.
  */
 const samplesTarget = 120
 
@@ -62,8 +62,8 @@ export function createSampleForEachPeer(peers: readonly RemotePeerAttributes[]):
 }
 
 /**
- * Converts a sample (a set of similar peers) to the peer counts that a schedule receives as input. `isOwn` means that the peer which
- * evaluates the schedule belongs to this sample. That peer is then left out of the counts.
+ * Converts a sample to the peer counts that a schedule receives as input. `isOwn` means that the peer which evaluates the schedule belongs
+ * to this sample. That peer is then left out of the counts.
  */
 export function sampleToPeerCounts(
   sample: PeerSample,

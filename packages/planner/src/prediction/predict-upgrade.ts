@@ -57,7 +57,7 @@ export interface UpgradePlan {
   readonly title: string
   readonly classes: readonly ClassPlan[]
   readonly peers: readonly PeerPlan[]
-  /** The predicted waves of the first release channel (such as `beta`) that has peers. */
+  /** The predicted waves of the first release channel that has peers. */
   readonly rollOut: RollOutPlan
   /** The predicted waves of the other release channels, besides the channel that `rollOut` describes. */
   readonly furtherRollOuts?: ReadonlyArray<RollOutPlan & { readonly channel: string }>

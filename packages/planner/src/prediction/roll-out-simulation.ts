@@ -6,8 +6,8 @@
 // 3. The schedule's other conditions and the groups' limits are evaluated only for the first peer of each queue. The other peers wait
 //    behind it.
 //
-// Running a scheduling function is slow. So once it returns `go()` for one peer, that result applies to a whole sample (a set of similar
-// peers). If the schedule uses `or`, each alternative has its own `WaveTracker` and queues.
+// Running a scheduling function is slow. So once it returns `go()` for one peer, that result applies to a whole sample. If the schedule
+// uses `or`, each alternative has its own `WaveTracker` and queues.
 //
 // A small network needs no samples. Each of its peers has a queue of its own, and a scheduling function gets the same inputs as at that peer.
 
@@ -84,7 +84,7 @@ export class RollOutSimulation {
   readonly #alternatives: ScheduleAlternative[] = []
   readonly #samples: readonly PeerSample[]
   readonly #sampleByPeer = new Map<string, PeerSample>()
-  /** For each scheduling function, the samples (sets of similar peers) for which it has returned `go()`. */
+  /** For each scheduling function, the samples for which it has returned `go()`. */
   readonly #allowed = new Map<CodeRef, Set<PeerSample>>()
   /** The peers on trial, grouped by the duration of their trial. */
   readonly #trials = new Map<number, Queue>()

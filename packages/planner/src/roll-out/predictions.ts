@@ -182,7 +182,7 @@ export function findVersionsToHaltTogether(
 
 // The functions below handle members whose release of Instar is too old to run a version (§16).
 
-/** The fields of a member's last announcement that these functions need. The member may be live or silent (unreachable). */
+/** The fields of a member's last announcement that these functions need. The member may be live or silent. */
 type Member = Pick<PeerProgress, 'peer' | 'channel' | 'running' | 'instar' | 'selfUpdate'>
 
 /**

@@ -109,8 +109,8 @@ function searchFolders({ folders, searchMs, foldersMax }: CounterRequest, report
       const stats = lstatSync(entry.path)
       const isDatabase = stats.isFile() && isSqliteFile(entry.path, stats.size)
       if (nameSuggestsTemporaryData(entry.name)) {
-        // Files with temporary-looking names are skipped. If such a file is a database, report it as a gap (uncounted data), because a file
-        // such as `index.db` can be the program's only database.
+        // Files with temporary-looking names are skipped. If such a file is a database, report it as a gap, because a file such as
+        // `index.db` can be the program's only database.
         if (isDatabase) report({ kind: 'transient', name: entry.name })
       } else if (stats.isDirectory()) queue.push(entry)
       else if (isDatabase) databases.push(entry)
@@ -144,6 +144,6 @@ function ignoreErrors(work: () => void): void {
   try {
     work()
   } catch {
-    // Drop the error, because it could quote stored values (R23). The peer reports each missing result as a gap (data that could not be counted).
+    // Drop the error, because it could quote stored values (R23). The peer reports each missing result as a gap.
   }
 }

@@ -20,10 +20,7 @@ import { toPrintableName } from './counter-output.js'
 import type { CountedFolder } from './file-inventory.js'
 import { findRootDatabases } from './root-databases.js'
 
-/**
- * Describes an upgrade for the count, the part of a rehearsal that counts rows and files in a copy of the data. `volumes` are the volumes
- * of the live program.
- */
+/** Describes an upgrade for the count in a rehearsal. `volumes` are the volumes of the live program. */
 export interface UpgradeCountContext extends Pick<
   ProgramEnvironment,
   'stateDirectory' | 'overlays' | 'volumes' | 'folderOf'
@@ -32,10 +29,7 @@ export interface UpgradeCountContext extends Pick<
   readonly next: ProgramPlan
 }
 
-/**
- * Lists the folders to count before or after the migration. A volume of which the rehearsal has no copy is returned as a gap (data that
- * cannot be counted).
- */
+/** Lists the folders to count before or after the migration. A volume of which the rehearsal has no copy is returned as a gap. */
 export async function listFoldersToCount(upgrade: UpgradeCountContext, moment: 'before' | 'after') {
   const { old, next, stateDirectory, volumes, overlays } = upgrade
   const [parts, gaps] = [new Array<CountedFolder>(), new Array<InventoryGap>()]

@@ -62,7 +62,7 @@ export function parseCounterOutputLine(text: string): CounterOutputLine | undefi
 }
 
 /**
- * Combines the results of a counter process into an inventory. Each missing result is recorded as a gap (data that could not be counted).
+ * Combines the results of a counter process into an inventory. Each missing result is recorded as a gap.
  * @param parts the names of all folders and files that the counter was asked to count
  * @param failure why the counter has exited early
  */
@@ -89,7 +89,7 @@ export function toDataInventory(
     if (!rows.has(name)) gaps.push({ name, cause: failure ?? 'SQLite cannot read the file' })
   const withColumns = (database: string, table: Omit<TableInventory, 'columns'>): TableInventory => {
     const name = `${database}/${table.name}`
-    // If the cells were not counted, mark only the table's columns as a gap (uncounted data), so that the table's rows are still compared.
+    // If the cells were not counted, mark only the table's columns as a gap, so that the table's rows are still compared.
     if (!cells.has(name) && !nameSuggestsTemporaryData(table.name))
       gaps.push({ name: `${name}.*`, cause: failure ?? 'SQLite cannot read these columns' })
     return { ...table, columns: cells.get(name) ?? [] }

@@ -28,8 +28,8 @@ const flatDatabaseMarker = /^(MANIFEST-\d+|KEYREGISTRY|segments_[\da-z]+)$/
 const databaseInternalFile = /-(wal|shm|journal)$|\.(aof|aof\.manifest|rdb|wal|snap|snap\.db|sst|ldb|tsm|pid)$/
 
 /**
- * The database systems whose folders are skipped without being reported as a gap (uncounted data). The data of a SQL server is counted
- * through its tables instead, and a search index can be rebuilt.
+ * The database systems whose folders are skipped without being reported as a gap. The data of a SQL server is counted through its tables
+ * instead, and a search index can be rebuilt.
  */
 const coveredSystems = ['PostgreSQL', 'MariaDB', 'MySQL', 'Bleve']
 

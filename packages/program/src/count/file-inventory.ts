@@ -44,8 +44,7 @@ const outputBytesMax = 32 * 1024 * 1024
 const counterPath = '/instar/counter.mjs'
 
 /**
- * Counts the rows in the SQLite files, and the files in the folders, of a copy on which no program runs. A failure is reported as a gap
- * (data that could not be counted).
+ * Counts the rows in the SQLite files, and the files in the folders, of a copy on which no program runs. A failure is reported as a gap.
  * @throws only if the job's signal aborts
  */
 export async function takeFileInventory(

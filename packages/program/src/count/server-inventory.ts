@@ -42,7 +42,7 @@ import {
 } from './server-tables.js'
 import { mariadbDialect, postgresqlDialect, type SqlDialect } from './sql-dialects.js'
 
-/** The part of an inventory (the counts of a program's data) that comes from database servers. */
+/** The part of an inventory that comes from database servers. */
 export interface ServerInventory extends Pick<DataInventory, 'databases' | 'gaps' | 'openFiles'> {
   /**
    * The names of the processes that had crashed. This count cannot tell whether they were database servers. The peer counts both before and
@@ -79,7 +79,7 @@ const serverNames = [...postgresqlNames, 'mariadbd', 'mysqld']
 const outputBytesMax = 8 * 1024 * 1024
 const budgets = { bytesLeft: outputBytesMax, cellsLeft: profileLimits.cells }
 const databasesMax = 100
-/** If a database has more unreadable tables than this, the whole database is reported as one gap (uncounted data). */
+/** If a database has more unreadable tables than this, the whole database is reported as one gap. */
 const unreadableTablesMax = 20
 const pollMs = 250
 
@@ -107,7 +107,7 @@ class NotCountedError extends Error {
 
 /**
  * Counts all server databases of the release that runs in a rehearsal's `runner`. Call it while that release runs. Never rejects: each
- * failure is reported as a gap (uncounted data), and so is each database that is still uncounted when `signal` aborts.
+ * failure is reported as a gap, and so is each database that is still uncounted when `signal` aborts.
  */
 export async function takeServerInventory(
   { environment, started }: ProgramRunner,
@@ -130,8 +130,8 @@ export async function takeServerInventory(
 }
 
 /**
- * Returns a gap (uncounted data) for each database that the inventory `other` lists, but whose server had crashed during this count. A
- * crashed process that was no database server causes no gap, because a gap could hide a data loss.
+ * Returns a gap for each database that the inventory `other` lists, but whose server had crashed during this count. A crashed process that
+ * was no database server causes no gap, because a gap could hide a data loss.
  */
 export function listGapsForCrashedServers({ crashed = [] }: ServerInventory, other: ServerInventory): InventoryGap[] {
   return other.databases
@@ -139,10 +139,7 @@ export function listGapsForCrashedServers({ crashed = [] }: ServerInventory, oth
     .map(({ name }) => ({ name, cause: gapCauses.crashed }))
 }
 
-/**
- * Counts one database of a server, and reports it under `name`. Each unreadable table is reported as a separate gap (uncounted data). Never
- * rejects.
- */
+/** Counts one database of a server, and reports it under `name`. Each unreadable table is reported as a separate gap. Never rejects. */
 export async function countDatabase(
   access: DatabaseServerAccess,
   name: string,

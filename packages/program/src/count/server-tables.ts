@@ -181,7 +181,7 @@ function splitColumns(columns: readonly Column[]): Column[][] {
   return Array.from({ length }, (_, i) => columns.slice(i * columnsPerStatement, (i + 1) * columnsPerStatement))
 }
 
-/** Returns the name under which a table appears in an inventory (the counts of a program's data). */
+/** Returns the name under which a table appears in an inventory. */
 export function toTableName({ schema, name }: Pick<CatalogTable, 'schema' | 'name'>): string {
   return schema === '' ? name : `${schema}.${name}`
 }

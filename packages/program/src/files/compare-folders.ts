@@ -37,7 +37,7 @@ export async function hasSameFiles(
     if (left.size !== right.size || [...left.values()].some(each => !hasSameMetadata(each, right.get(each.path))))
       return false
     for (const { path, stats, mark } of left.values()) {
-      // Equal marks (summaries of the inode metadata) mean that both folders share this file through a hard link, so its content needs no comparison.
+      // Equal marks mean that both folders share this file through a hard link, so its content needs no comparison.
       if (!stats.isFile() || mark === right.get(path)?.mark) continue
       const [a, b] = [latin1PathToBuffer(toLatin1Path(one) + path), latin1PathToBuffer(toLatin1Path(other) + path)]
       if (!(await symlinkSafeFs.on(a, first => symlinkSafeFs.on(b, second => hasSameContent(first, second, rest)))))

@@ -85,7 +85,7 @@ export class DirectoryCopy {
   /** The number of writes so far. After a round without writes, the copy needs no further round to catch up. */
   #writes = 0
   #init: DirectoryCopyInit
-  /** The mark (a summary of the metadata) that each copied path had before it was read. A different mark means that the path has changed. */
+  /** The mark that each copied path had before it was read. A different mark means that the path has changed. */
   readonly #marks = new Map<string, string>()
   /** The inode of each file that is hard-linked to the base snapshot, by path. */
   readonly #shared = new Map<string, number>()
@@ -370,8 +370,8 @@ export class DirectoryCopy {
   }
 
   /**
-   * Flushes a source file that the service may have open, if a later round will rely on the file's metadata (its mark) to detect changes.
-   * After a flush, the next `mmap` write updates the change time again.
+   * Flushes a source file that the service may have open, if a later round will rely on the file's mark to detect changes. After a flush,
+   * the next `mmap` write updates the change time again.
    */
   async #flush({ path, mark, mayBeOpen }: ScannedEntry): Promise<void> {
     if (mayBeOpen === true && mark !== alwaysChangedMark && !this.#isLast) await symlinkSafeFs.sync(this.#source(path))

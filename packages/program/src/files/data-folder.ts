@@ -298,8 +298,8 @@ export async function takeSnapshot(
 }
 
 /**
- * Moves the snapshots to the peer's disk, if they lie inside a folder that the operator has chosen (bound). In that folder, a container
- * could make them unreadable, or change the owner of all their files.
+ * Moves the snapshots to the peer's disk, if they lie inside a folder that the operator has bound. In that folder, a container could make
+ * them unreadable, or change the owner of all their files.
  */
 export async function moveSnapshotsToPeerDisk(directory: string, signal: AbortSignal): Promise<void> {
   const { folder = '', store } = findFolderBinding(directory) ?? {}

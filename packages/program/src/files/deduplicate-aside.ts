@@ -1,6 +1,5 @@
-// A snapshot shares no file with set-aside data, which a rollback has abandoned (R26). So each further rollback sets a whole copy of the
-// data aside, and retries of an upgrade could fill the disk (R24). To prevent that, the set-aside folders share their identical files with
-// each other through hard links.
+// A snapshot shares no file with set-aside data (R26). So each further rollback sets a whole copy of the data aside, and retries of an
+// upgrade could fill the disk (R24). To prevent that, the set-aside folders share their identical files with each other through hard links.
 
 import { linkSync, lstatSync, renameSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'

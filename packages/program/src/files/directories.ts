@@ -33,7 +33,7 @@ export interface DataFolderOccupant {
 
 /**
  * Lists the names in a data folder that do not belong to the service. The peer stores entries of its own only in a folder that the operator
- * has chosen (bound). In any other data folder, the peer's names are not reserved, so the service may use them (R26).
+ * has bound. In any other data folder, the peer's names are not reserved, so the service may use them (R26).
  */
 export function listReservedNames(directory: string): readonly string[] {
   if (findFolderBinding(directory) !== undefined) return reservedNames

@@ -133,7 +133,7 @@ export class FolderVolumes {
 
   /**
    * Lists the volumes and root file systems that a rollback restores. It leaves out the volumes that the authors or the operator have
-   * marked as kept (never copied).
+   * marked as kept.
    */
   listRolledBackVolumes(program: VolumeDeclarations): string[] {
     return listVolumesAndRoots(markVolumesExcludedFromCopies(program, this.config()), 'rolled back')
@@ -158,8 +158,8 @@ export class FolderVolumes {
   }
 
   /**
-   * Whether the operator has marked a volume as kept (excluded from snapshots and rollbacks). If a move of the volume's files was
-   * interrupted, this is false until that move has finished.
+   * Whether the operator has marked a volume as kept. If a move of the volume's files was interrupted, this is false until that move has
+   * finished.
    */
   readonly isMarkedKept = (name: string): boolean =>
     this.config()[`kept.${name}`] !== undefined && findDataFolderOccupant(this.directoryOf(name))?.phase === 'at'

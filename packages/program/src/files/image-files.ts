@@ -92,7 +92,7 @@ export async function populateVolumeFromImage(volume: MountedVolume): Promise<vo
   if (fills) await moveEntriesByRename(complete, folder, 'out', reserved)
   const { owner, mode } = resolveVolumeOwnerAndMode(volume)
   if (owner !== undefined && !isReadOnly) lchownSync(folder, ...owner)
-  // If the operator has chosen (bound) the folder, change its mode only if that is the default 755. Any other mode is the operator's choice (R26).
+  // If the operator has bound the folder, change its mode only if that is the default 755. Any other mode is the operator's choice (R26).
   if (!isBound || (statSync(folder).mode & 0o7777) === 0o755)
     chmodSync(folder, isReadOnly ? 0o755 : isBound ? mode & ~0o002 : mode)
   if (fills) await symlinkSafeFs.remove(complete).then(() => symlinkSafeFs.sync(folder))

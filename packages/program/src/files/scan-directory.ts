@@ -77,7 +77,7 @@ interface ScanRound {
   readonly firstNames: Map<string, string>
 }
 
-/** The mark (metadata summary) of a file whose changes the scan may miss. A file with this mark is always treated as changed. */
+/** The mark of a file whose changes the scan may miss. A file with this mark is always treated as changed. */
 export const alwaysChangedMark = 'f'
 /** The clock of file times ticks every 10 ms at the slowest, but a busy virtual machine can miss some ticks. */
 const timestampResolutionMs = 100

@@ -1,12 +1,12 @@
 // A snapshot shares its unchanged files with the newest earlier snapshot, its *base*, through hard links (decision 36). Only snapshots
 // share files, and a shared file never changes.
 //
-// The operator may change set-aside data (the files that a rollback has abandoned), so a later snapshot shares no file with that data
-// (R26). The exception is a disk without space for another copy, because a lack of space must not block a repair.
+// The operator may change set-aside data, so a later snapshot shares no file with that data (R26). The exception is a disk without space
+// for another copy, because a lack of space must not block a repair.
 //
-// The peer caches a fingerprint of each file: a hash of its path and its mark (a summary of its metadata; see scan-directory.ts). So the
-// peer need not read an unchanged file. A power loss can change a file without changing its mark. So the fingerprints survive only a clean
-// stop, and without them the peer compares contents.
+// The peer caches a fingerprint of each file: a hash of its path and its mark (see scan-directory.ts). So the peer need not read an
+// unchanged file. A power loss can change a file without changing its mark. So the fingerprints survive only a clean stop, and without them
+// the peer compares contents.
 
 import { hash } from 'node:crypto'
 import { existsSync, lstatSync, readFileSync, type Stats } from 'node:fs'
@@ -61,8 +61,8 @@ export class SnapshotBase {
   }
 
   /**
-   * Returns the newest set-aside data (files that a rollback has abandoned) as a base, or undefined if there is none. The operator may have
-   * changed that data, so the cached fingerprints are not used.
+   * Returns the newest set-aside data as a base, or undefined if there is none. The operator may have changed that data, so the cached
+   * fingerprints are not used.
    */
   static findAside(directory: string): SnapshotBase | undefined {
     const [newest] = listSetAsideFolders(directory)
@@ -99,10 +99,7 @@ export class SnapshotBase {
     return kept.nlink > stats.nlink * countFoldersWithInode(this.#all, path, kept)
   }
 
-  /**
-   * Whether this file is also hard-linked into set-aside data (files that a rollback has abandoned). The operator may have renamed the file
-   * there.
-   */
+  /** Whether this file is also hard-linked into set-aside data. The operator may have renamed the file there. */
   isSetAside(entry: ScannedEntry, kept: Stats): boolean {
     if (this.#aside.length === 0 || kept.nlink === 1) return false
     return countFoldersWithInode(this.#aside, entry.path, kept) > 0 || this.hasUnknownHardLinks(entry, kept)

@@ -36,7 +36,7 @@ export async function flushChangedFiles(job: ProgramJob, begunMs: number): Promi
   // The margin is needed because some file systems round modification times down to two seconds.
   const sinceMs = begunMs - 2000
   await syncChangedEntries(dataFolderOf(stateDirectory), signal, sinceMs)
-  // Skip the volumes that are marked as kept (never copied), because they can be too large to scan while callers wait.
+  // Skip the volumes that are marked as kept, because they can be too large to scan while callers wait.
   for (const { name, path, copy = path } of job.volumes?.mountsOf(job.program) ?? [])
     if (job.volumes?.listRolledBackVolumes(job.program).includes(name)) await syncChangedEntries(copy, signal, sinceMs)
 }

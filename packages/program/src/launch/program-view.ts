@@ -59,8 +59,8 @@ export async function buildCommandFolderView(
   const read = [{ from: files, to: sandboxReleasePath }, ...shown]
   if (previous !== undefined) read.push({ from: await realpath(previous), to: previousPath })
   const write: typeof read = []
-  // During an overlap (two releases running at once), the peer copies and moves the data folder while the programs run. A write could then
-  // get lost, so the folder is mounted read-only.
+  // During an overlap, the peer copies and moves the data folder while the programs run. A write could then get lost, so the folder is
+  // mounted read-only.
   const isReadOnly = program.overlap === true && !usesDataFolder(program) && isDataFolderUnused(shownDirectory)
   const ofData = isReadOnly ? read : write
   ofData.push({ from: dataFolderOf(stateDirectory), to: data })

@@ -64,8 +64,7 @@ export class DrainingRelease {
 
   async #drainAndStop({ job, processes, gate, limitMs, mustSettle }: DrainingReleaseInit): Promise<void> {
     const [{ signal }, untilMs] = [this.#forceStop, performance.now() + limitMs]
-    // Workers (processes that serve no requests) normally stop at once. If the authors have defined a `settled` check, the workers must
-    // finish their jobs first.
+    // Workers normally stop at once. If the authors have defined a `settled` check, the workers must finish their jobs first.
     const stoppingWorkers = mustSettle ? undefined : processes.listWorkers().then(workers => processes.stop(workers))
     await gate.awaitLeavingRequests(limitMs, signal)
     // Poll the `settled` check, because the last requests may have started a background job.

@@ -132,10 +132,7 @@ export class ProgramProcesses {
     return this.#listRuns()
   }
 
-  /**
-   * The outcome of an upgrade's first start (the period in which the new version may still be migrating its data). Undefined if that period
-   * ends as soon as the processes are ready (R25).
-   */
+  /** The outcome of an upgrade's first start. Undefined if that period ends as soon as the processes are ready (R25). */
   get firstStart(): Promise<FirstStartOutcome> | undefined {
     return this.state.firstStart && this.#firstStart.promise
   }

@@ -55,7 +55,7 @@ interface CurrentProgram extends RunningProgram {
 
 type StartingProgram = Pick<CurrentProgram, 'key' | 'processes' | 'replaced'>
 
-/** The next release of an overlap, which starts while the current release still serves. */
+/** The next release of an overlap. */
 interface NextRelease {
   /** The name of the state on which the current release runs. */
   readonly currentSpace: string
@@ -417,8 +417,8 @@ export class ProgramRunner {
   /** Opens the gate, so that the queued requests reach the running program. */
   release(plan: HostPlan): void {
     const { object, past, future } = (this.#released = plan)
-    // An interceptor (a simulation object that receives calls before they run) must see all calls to the main endpoint. So these calls go
-    // through the interceptor's host process instead of directly to the program.
+    // An interceptor must see all calls to the main endpoint. So these calls go through the interceptor's host process instead of directly
+    // to the program.
     const isIntercepted = [...past, ...future].some(each => each.model === 'interceptor')
     const passed = this.#current?.processes.endpoints.filter(({ name }) => !isIntercepted || name !== mainEndpointName)
     if (passed === undefined || !this.takesCalls) return

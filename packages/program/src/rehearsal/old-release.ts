@@ -67,8 +67,7 @@ async function recordResponses(init: RehearsalContext): Promise<OldReleaseBaseli
   const all = init.sample?.()
   if (all === undefined) return withoutReplay(reasonsForSkippingReplay.setting)
   if (all.length === 0) return withoutReplay(reasonsForSkippingReplay.noSample)
-  // Leave out reads that went to a future translator (a simulation object for a newer version), because the rehearsal's copy lacks that
-  // translator's state.
+  // Leave out reads that went to a future translator, because the rehearsal's copy lacks that translator's state.
   const sample = all.filter(each => each.revision <= plan.object.revision)
   if (sample.length === 0) return withoutReplay('all recent reads went to a future translator')
   if (!mayRunOldReleaseOnCopy(init)) return withoutReplay('the running release must not run on a copy')

@@ -257,8 +257,8 @@ async function attributeFailureToIsolation(init: RehearsalContext, thrown: unkno
   const skipped = await recreateDatabaseCopies(job, init)
   if (skipped !== undefined) return { skipped }
   const failure = await findOldReleaseFailure(init)
-  // A grant is the operator's permission to use, for example, a device. If the old release starts in isolation, its grants are not
-  // essential. Only a grant that the new release adds can then explain the new release's failure.
+  // If the old release starts in isolation, its grants are not essential. Only a grant that the new release adds can then explain the new
+  // release's failure.
   const spared = failure === undefined ? listRequiredGrants(init.serving.plan.object.program) : []
   if (listRequiredGrants(init.plan.object.program, 'outside').some(each => !spared.includes(each)))
     return { skipped: "the new version does not start without the machine's network or devices" }

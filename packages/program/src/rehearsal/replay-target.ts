@@ -1,5 +1,4 @@
-// Lets a rehearsal replay recent reads against the program that runs on the copied data, and against that program's translators (its
-// simulation objects).
+// Lets a rehearsal replay recent reads against the program that runs on the copied data, and against that program's translators.
 
 import { createConnection } from 'node:net'
 import { InstarError, invariant, messageOf, type HostPlan } from '@instar/formats'
@@ -17,8 +16,8 @@ interface ReplayTargetInit {
 }
 
 /**
- * Runs `work` with a target to which it can send replayed reads. The target is the started program, plus its translators (simulation
- * objects) if a read needs them. The output of the program and the translators is muted, because it could contain replayed credentials.
+ * Runs `work` with a target to which it can send replayed reads. The target is the started program, plus its translators if a read needs
+ * them. The output of the program and the translators is muted, because it could contain replayed credentials.
  */
 export async function withReplayTarget<T>(
   { visit, signal, launcher }: ReplayTargetInit,

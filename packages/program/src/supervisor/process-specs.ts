@@ -140,8 +140,8 @@ function buildProcessSpec(facts: ProcessSpecsInit, process: ProcessPlan, all: re
 type ProcessTraits = Readonly<Record<'isMain' | 'isContainer' | 'hasCheck' | 'hasEndpoint' | 'listens', boolean>>
 
 /**
- * Returns a process's rank in the guessed start order. Servers that listen only internally come first, then workers (which do not listen),
- * and then the services that expose an endpoint.
+ * Returns a process's rank in the guessed start order. Servers that listen only internally come first, then workers, and then the services
+ * that expose an endpoint.
  */
 function rankForStart({ hasEndpoint, isMain, listens }: ProcessTraits): number {
   if (hasEndpoint) return isMain ? 4 : 3

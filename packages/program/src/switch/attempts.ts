@@ -1,5 +1,5 @@
-// Data on which new code has run is set aside (moved to a separate folder), not deleted (R24). That code may have served a caller, emptied
-// a queue, or moved files in from a folder that no rollback covers.
+// Data on which new code has run is set aside, not deleted (R24). That code may have served a caller, emptied a queue, or moved files in
+// from a folder that no rollback covers.
 //
 // So before any command runs, the state record marks the state of an upgrade attempt as unique: it may hold data that no other state has. A
 // successful attempt removes that mark. After a failure or a kill, the mark stays, and the state is set aside like the state of a failed
@@ -74,9 +74,8 @@ export function planReturnToRecordedState(meta: StateMeta, discarded?: string): 
 }
 
 /**
- * Whether a migration can consume data that a rollback would not restore. Examples are data in a kept volume (which snapshots do not
- * cover), and requests from callers that connect to the program directly. Outgoing connections are ignored, because every migration may
- * open some.
+ * Whether a migration can consume data that a rollback would not restore. Examples are data in a kept volume, and requests from callers
+ * that connect to the program directly. Outgoing connections are ignored, because every migration may open some.
  */
 export function canConsumeDataOutsideSnapshot(job: JobAccess): boolean {
   const { program } = job

@@ -1,6 +1,6 @@
 // Cleans up the files of states that are no longer in use. The state record lists the states that the operator can restore. It also marks a
-// state as unique if that state holds writes that no other state has. The files of unique states are set aside (moved to a separate
-// folder). The files of states that the record does not list are deleted.
+// state as unique if that state holds writes that no other state has. The files of unique states are set aside. The files of states that
+// the record does not list are deleted.
 
 import type { OldStateBackup, StateMeta } from '@instar/formats'
 import { snapshotStoreOf } from '@instar/driver/files'
@@ -56,8 +56,8 @@ export async function pruneOldStates(
 }
 
 /**
- * Sets aside (moves to a separate folder) the files of each unused state that holds writes that no other state has. This covers the data
- * folder and all volumes (R24). The function is idempotent.
+ * Sets aside the files of each unused state that holds writes that no other state has. This covers the data folder and all volumes (R24).
+ * The function is idempotent.
  */
 export async function setAsideStatesWithUniqueWrites(
   environment: ProgramEnvironment,

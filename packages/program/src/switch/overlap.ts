@@ -1,6 +1,6 @@
-// Decides whether a switch can overlap two releases, that is, start the next release while the current one still runs. The newer of the two
-// releases must declare `overlap`, even if the switch is a rollback. In addition, the two releases must not share anything that the peer
-// copies or restores, or that only one of them can use at a time.
+// Decides whether a switch can overlap two releases. The newer of the two releases must declare `overlap`, even if the switch is a
+// rollback. In addition, the two releases must not share anything that the peer copies or restores, or that only one of them can use at a
+// time.
 
 import type { StateRehearsalSummary } from '@instar/core'
 import { endpointsOf, findOverlapBlocker, listDatabaseVolumes, toDatabaseBinding, type HostPlan } from '@instar/formats'

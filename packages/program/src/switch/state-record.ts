@@ -31,7 +31,7 @@ interface StateRecordInit extends StateRecordLocation {
 /** How long to wait for the lock on the record's database. If the peer was killed, its host process may still have the database open. */
 const lockTimeoutMs = 10_000
 
-/** Whether a plan has translators (simulation objects), which need a host process. */
+/** Whether a plan has translators, which need a host process. */
 export function hasTranslators({ past, future }: HostPlan): boolean {
   return past.length + future.length > 0
 }
@@ -39,9 +39,8 @@ export function hasTranslators({ past, future }: HostPlan): boolean {
 /**
  * The record that says which version of a program runs on which files. It is stored in a database, like the record of a class.
  *
- * Translators (simulation objects) keep their states in the same database, so their host process can write to the database's folder. The
- * host process must have exited before the peer opens the record. Otherwise the host could attack the peer by planting a symbolic link in
- * that folder.
+ * Translators keep their states in the same database, so their host process can write to the database's folder. The host process must have
+ * exited before the peer opens the record. Otherwise the host could attack the peer by planting a symbolic link in that folder.
  */
 export class StateRecord {
   readonly init: HostDatabaseContext
@@ -98,8 +97,8 @@ export class StateRecord {
   }
 
   /**
-   * Finalizes the record before the program serves calls. If the plan has translators (simulation objects), this method leaves their states
-   * alone, because their host process adds and drops those states.
+   * Finalizes the record before the program serves calls. If the plan has translators, this method leaves their states alone, because their
+   * host process adds and drops those states.
    */
   async settle(): Promise<StateMeta> {
     this.#noteWritten(

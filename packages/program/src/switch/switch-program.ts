@@ -1,5 +1,5 @@
-// A program can be switched in two ways: stop the old release and then start the new one, or let both run for a moment (an overlap). The
-// shared steps are in switch-steps.ts.
+// A program can be switched in two ways: stop the old release and then start the new one, or let the two overlap. The shared steps are in
+// switch-steps.ts.
 //
 // Only the state record decides which state is current, and the record is written only after the new program is ready. So after a failure
 // or a kill at any point, the next switch moves the recorded files back into the data folder, and continues from there (R13).

@@ -68,8 +68,8 @@ export interface ProgramSwitchInit extends StateRecordLocation {
   /** Stops the translators' host process, which must not run while the state record is open. */
   readonly closeHost?: () => Promise<void>
   /**
-   * Starts the translators (simulation objects), and lets requests through to the program again. Returns the newest state record. Absent in
-   * a rehearsal, which has no callers.
+   * Starts the translators, and lets requests through to the program again. Returns the newest state record. Absent in a rehearsal, which
+   * has no callers.
    */
   readonly release?: (recorded: StateMeta) => Promise<StateMeta>
   /** Work to run while no process has the state open, such as a backup. */
@@ -220,8 +220,8 @@ export function assertSettledCheckPassed(failure: string | undefined): void {
 }
 
 /**
- * Stops the translators (simulation objects), and opens the state record. The callback `stop` stops the old program. It is called as late
- * as possible, so that the old program serves for as long as possible.
+ * Stops the translators, and opens the state record. The callback `stop` stops the old program. It is called as late as possible, so that
+ * the old program serves for as long as possible.
  */
 export async function openStateRecordForSwitch(
   init: ProgramSwitchContext,

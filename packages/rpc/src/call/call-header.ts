@@ -32,7 +32,7 @@ export interface CallHeader {
    * The milliseconds left until the caller's deadline, at least 1. Each peer that forwards the call subtracts the time that it used (§12).
    */
   readonly remainingMs: number
-  /** The version in which the called contract last changed (§6). Set only in calls from a peer process to its host process. */
+  /** The revision of the called contract (§6). Set only in calls from a peer process to its host process. */
   readonly revision?: number
   /** The caller's peer id. Set only in calls from a peer process to its host process. */
   readonly caller?: string

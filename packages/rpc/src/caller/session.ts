@@ -191,8 +191,8 @@ export class CallerSessionPool {
   readonly #sessions = new Map<string, CallerSession>()
 
   /**
-   * Returns the session for a call. All commands to one peer share a session, regardless of version. Flows (methods with several steps) and
-   * calls of unknown kind do not use that shared session, because a long call would stall it.
+   * Returns the session for a call. All commands to one peer share a session, regardless of version. Flows and calls of unknown kind do not
+   * use that shared session, because a long call would stall it.
    *
    * @param kind the kind of method, if known
    */

@@ -42,15 +42,9 @@ const helloSchema = z.object({
   floor: version.optional(),
   /** Lowest and highest version that the sender serves now. */
   served: z.tuple([version, version]).optional(),
-  /**
-   * The newest versions that the sender trusts. Each version is paired with the first 8 bytes of its chain id, a hash that identifies the
-   * version and all versions before it (§6).
-   */
+  /** The newest versions that the sender trusts. Each version is paired with the first 8 bytes of its chain id (§6). */
   versions: z.array(z.tuple([version, z.string().regex(/^[0-9a-f]{16}$/)])).max(helloVersionsMax),
-  /**
-   * The revision numbers and hashes of the newest trust documents (the signed lists of keys and versions). This package passes them on
-   * without interpreting them.
-   */
+  /** The revision numbers and hashes of the newest trust documents. This package passes them on without interpreting them. */
   heads: z.json().optional(),
   /** Addresses of other peers, so that a client can discover peers that are not listed in its ticket. */
   addresses: z.array(z.string().max(256)).max(helloAddressesMax).optional(),

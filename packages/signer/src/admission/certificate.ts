@@ -40,10 +40,7 @@ export interface Certificate extends AdmissionTerms {
   readonly invitation?: string
   /** How long a membership lasts, as granted by the admission keys. It can be Infinity. Renewing the certificate grants the same duration again. */
   readonly memberMs: number
-  /**
-   * The ids of the witnesses: the peers that can confirm that the certificate was created before its invitation expired. Present only while
-   * the certificate is provisional, that is, not yet confirmed.
-   */
+  /** The ids of the witnesses that can confirm the certificate. Present only while the certificate is provisional. */
   readonly awaits?: readonly string[]
   /**
    * Set once a witness has confirmed the certificate. `by` is the witness's peer id. `provisional` is the certificate as it was before the
@@ -186,7 +183,7 @@ export function dropConfirmationByRevokedWitness(trusted: TrustState, certificat
   return confirmed !== undefined && isPeerRevoked(trusted, confirmed.by) ? confirmed.provisional : certificate
 }
 
-/** Whether the admission document revokes this peer id. A member that is only declared gone (excluded until it restarts) is not revoked. */
+/** Whether the admission document revokes this peer id. A member that is only declared gone is not revoked. */
 export function isPeerRevoked(trusted: TrustState, peer: string): boolean {
   const exclusion = effectiveAdmissionRules(trusted).excluded.get(peer)
   return exclusion !== undefined && exclusion.upToEpoch === undefined

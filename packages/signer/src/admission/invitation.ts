@@ -26,13 +26,12 @@ import {
 
 /**
  * An invitation for new peers. The holder of its private key can issue any number of certificates within the invitation's terms. These
- * certificates expire with the invitation, unless a witness (a peer that the invitation names) confirms them first. Revoking the invitation
- * revokes all of them.
+ * certificates expire with the invitation, unless one of its witnesses confirms them first. Revoking the invitation revokes all of them.
  */
 export interface Invitation extends AdmissionTerms {
   readonly network: string
   readonly key: PublicKey
-  /** The ids of the witnesses: the peers that can confirm that a certificate was created from this invitation before the invitation expired. */
+  /** The ids of the witnesses that can confirm a certificate from this invitation. */
   readonly witnesses: readonly string[]
   /**
    * How long a certificate from this invitation is valid once a witness has confirmed it. Infinity means that the certificate is valid

@@ -34,7 +34,7 @@ export interface CreateNetworkInit {
   readonly thresholds?: Partial<Record<MetadataRole, number>>
   /** A client token to list in the first admission document. */
   readonly token?: Token | undefined
-  /** The ids of the network's first support members (members that may read the errors that other peers share). */
+  /** The ids of the network's first support members. */
   readonly support?: readonly string[]
   /**
    * Whether the network is private. In a private network, peers reveal nothing about members to non-members, and only designated support

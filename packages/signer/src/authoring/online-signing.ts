@@ -167,7 +167,7 @@ export function applyLocallySignedDocument(state: TrustState, document: Uint8Arr
   return next
 }
 
-/** When and why a peer that has the online keys (the snapshot key and the timestamp key) must sign the next snapshot or timestamp. */
+/** When and why a peer that has the online keys must sign the next snapshot or timestamp. */
 export interface TimestampRenewal {
   /**
    * The reason for the new signature:

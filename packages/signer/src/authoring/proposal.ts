@@ -12,7 +12,7 @@ export interface ProposalChangeByKind {
   readonly upgrade: UpgradeChange
   /** Changes the keys for halt and admission documents. An empty change renews the targets document. */
   readonly targets: TargetsChange
-  /** Changes keys and thresholds, or resolves forks (versions with two conflicting descriptors). An empty change renews the root document. */
+  /** Changes keys and thresholds, or resolves forks. An empty change renews the root document. */
   readonly root: RootChange
   readonly halt: HaltChange
   readonly admission: AdmissionChange

@@ -71,7 +71,7 @@ export async function signProposal<P extends Proposal>(
 
 /**
  * Returns two ledger entries for an upgrade: one for the targets document and one for the version. The version needs its own entry, because
- * two descriptors for one version conflict (a fork) even if their targets documents have different numbers.
+ * two descriptors for one version are a fork even if their targets documents have different numbers.
  */
 function buildUpgradeLedgerEntries(
   proposal: ProposalOf<'upgrade'>,
@@ -207,8 +207,8 @@ export interface PublishableDocuments {
  * Turns sufficiently signed proposals into publishable documents. A proposal may build on the previous proposal: for example, a key
  * rotation can be followed by documents that the new keys sign.
  *
- * Repeating the call is safe, even after publication: only the timestamp changes. Without the online keys (the snapshot key and the
- * timestamp key), the result has no snapshot or timestamp. A peer that has these keys then signs the snapshot and the timestamp later.
+ * Repeating the call is safe, even after publication: only the timestamp changes. Without the online keys, the result has no snapshot or
+ * timestamp. A peer that has these keys then signs the snapshot and the timestamp later.
  *
  * @throws InstarError ProposalOutdated if a proposal is not based on the newest document, NotTrusted if signatures are missing,
  *   KeyNotAuthorized if the root does not list the online keys

@@ -56,7 +56,7 @@ export function createAdmissionPage(
   return { hash: nativeSha256Hex(bytes), bytes, pages, removals }
 }
 
-/** Splits removals (revocations and members declared gone) into overflow pages. Every page except the last is full. */
+/** Splits removals into overflow pages. Every page except the last is full. */
 export function splitIntoAdmissionPages(removals: readonly AdmissionRemoval[]): AdmissionPage[] {
   return Array.from({ length: Math.ceil(removals.length / admissionPageEntriesMax) }, (_, i) =>
     createAdmissionPage(removals.slice(i * admissionPageEntriesMax, (i + 1) * admissionPageEntriesMax))

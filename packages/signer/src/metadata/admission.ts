@@ -13,10 +13,7 @@ const revokedValueSchema = z.strictObject({
 })
 export const exclusionSchema = z.strictObject({
   peer: peerIdSchema,
-  /**
-   * The peer stays excluded until its epoch (the number of times that it has started) exceeds this value. If the value is absent, the
-   * exclusion is permanent.
-   */
+  /** The peer stays excluded until its epoch exceeds this value. If the value is absent, the exclusion is permanent. */
   upToEpoch: z.int().min(1).max(epochMax).optional()
 })
 const excludedValueSchema = z.strictObject({
@@ -65,10 +62,7 @@ export type GroupConfiguration = Readonly<z.infer<typeof groupConfigurationSchem
  */
 export type PeerExclusion = Readonly<z.infer<typeof exclusionSchema>>
 
-/**
- * The content of an admission document: the revocations, the tokens of clients, the members of each group, and the support members (members
- * that may read the errors that other peers share).
- */
+/** The content of an admission document: the revocations, the tokens of clients, the members of each group, and the support members. */
 export interface AdmissionMetadata {
   /** Serial numbers of revoked certificates and invitations. */
   readonly revoked: ReadonlySet<string>
@@ -161,8 +155,8 @@ export function readAdmissionMetadata(signed: JsonObject): AdmissionMetadata {
 }
 
 /**
- * Reads the ids of the support members (members that may read the errors that other peers share). The ids are stored in the field
- * `signed.instar` and not as a TUF target entry, because older releases would reject an unknown entry (§16).
+ * Reads the ids of the support members. The ids are stored in the field `signed.instar` and not as a TUF target entry, because older
+ * releases would reject an unknown entry (§16).
  */
 function readSupport(signed: JsonObject): ReadonlySet<string> {
   const parsed = supportSchema.safeParse(jsonField(jsonField(signed, 'instar'), 'marked'))

@@ -79,9 +79,8 @@ export function includesRemoval(
 }
 
 /**
- * Adds removals (revocations and members declared gone) to admission rules. If a peer is excluded twice, the exclusion that lasts longer
- * wins. A peer can be excluded twice if its revocation is on a page that a command could not read, and that command then declared the peer
- * gone.
+ * Adds removals to admission rules. If a peer is excluded twice, the exclusion that lasts longer wins. A peer can be excluded twice if its
+ * revocation is on a page that a command could not read, and that command then declared the peer gone.
  */
 function withRemovals(model: AdmissionMetadata, removals: readonly AdmissionRemoval[]): AdmissionMetadata {
   const rules = { ...model, revoked: new Set(model.revoked), excluded: new Map(model.excluded) }

@@ -86,8 +86,8 @@ function strictnessOf({ order, unload }: HaltOrder): number {
  * Returns the halt or resume order in force for each version, sorted by version (§4). These orders apply even if the trust documents have
  * expired.
  *
- * Normally, an order applies only if it names the version's chain id (the hash of the version's history). That check is impossible if the
- * chain id is unknown, or if the history contains two conflicting descriptors. In those cases, the strictest order for the version applies.
+ * Normally, an order applies only if it names the version's chain id. That check is impossible if the chain id is unknown, or if the
+ * history contains two conflicting descriptors. In those cases, the strictest order for the version applies.
  */
 export function effectiveHaltOrders({ halt, haltEvidence, lapsed, named }: TrustState): ReadonlyMap<number, HaltOrder> {
   const documents = [...(halt === undefined ? [] : [halt]), ...haltEvidence, ...lapsed.halts]

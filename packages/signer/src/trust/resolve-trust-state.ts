@@ -102,7 +102,7 @@ function reverifyDelegatedDocuments(
   }
 }
 
-/** Reverifies documents against their role's current keys, and splits them into valid and lapsed (no longer valid) documents. */
+/** Reverifies documents against their role's current keys, and splits them into valid and lapsed documents. */
 export function reverifyDocuments<Model>(
   documents: readonly VerifiedDocument<Model>[],
   role: MetadataRole,
@@ -111,7 +111,7 @@ export function reverifyDocuments<Model>(
   const verified: VerifiedDocument<Model>[] = []
   const lapsed: VerifiedDocument<Model>[] = []
   for (const held of documents) {
-    // Keep only those signatures of a document that are still valid. If they no longer meet the threshold, the document is invalid ("lapsed").
+    // Keep only those signatures of a document that are still valid. If they no longer meet the threshold, the document lapses.
     const valid = delegator && verifySignatureThreshold(held, role, delegator)
     if (valid?.verdict !== 'accept') lapsed.push(held)
     else

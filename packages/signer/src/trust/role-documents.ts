@@ -121,7 +121,7 @@ export function addCandidateDocument(
   }
 }
 
-/** Removes a document from the list of lapsed (invalidated) documents, once a copy with enough valid signatures arrives. */
+/** Removes a document from the list of lapsed documents, once a copy with enough valid signatures arrives. */
 function removeFromLapsed({ targets, halts, admissions }: LapsedDocuments, bodyHash: string): LapsedDocuments {
   const isOther = (each: TufDocument) => each.bodyHash !== bodyHash
   return {

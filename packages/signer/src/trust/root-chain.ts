@@ -59,8 +59,8 @@ function rejectIfIgnored<T>(verdict: Verdict<T>): Verdict<T> {
 }
 
 /**
- * Applies a new root and reverifies all other documents. A document becomes invalid ("lapses") if too few of its signers are still
- * authorized. Removing a stolen key thus invalidates the attacker's documents.
+ * Applies a new root and reverifies all other documents. A document lapses if too few of its signers are still authorized. Removing a
+ * stolen key thus invalidates the attacker's documents.
  *
  * Halt and admission documents are verified against the keys in the targets document.
  */

@@ -88,7 +88,7 @@ export interface AdmissionRulesWithPages {
 
 export interface StoredDescriptor {
   readonly version: number
-  /** The previous version's chain id (the hash of its history), as stated in the descriptor. */
+  /** The previous version's chain id, as stated in the descriptor. */
   readonly previous: string
   readonly hash: string
   readonly bytes: Uint8Array

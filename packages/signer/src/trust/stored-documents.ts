@@ -92,8 +92,8 @@ export function restoreTrustState(network: string, documents: Iterable<Uint8Arra
 }
 
 /**
- * Restores a lapsed document (one that a key rotation invalidated). Returns undefined for any other document. A lapsed targets document is
- * restored only if its signatures meet the threshold of at least one known root document.
+ * Restores a lapsed document. Returns undefined for any other document. A lapsed targets document is restored only if its signatures meet
+ * the threshold of at least one known root document.
  */
 function restoreLapsed(state: TrustState, bytes: Uint8Array): TrustState | undefined {
   const shape = parseTrustDocumentJson(bytes)

@@ -4,8 +4,8 @@ import { hasSameAdmissionRules, listTrustedUpgrades, trustFreshUntilMs } from '.
 import type { TrustState, TrustStateEvent } from './state.js'
 
 /**
- * Lists the changes between two trust states. Forks (conflicting descriptors) and halts come before new versions in the list. This order
- * keeps a peer from starting a version that is already forked (R20) or halted.
+ * Lists the changes between two trust states. Forks and halts come before new versions in the list. This order keeps a peer from starting a
+ * version that is already forked (R20) or halted.
  */
 export function diffTrustStates(before: TrustState, after: TrustState): readonly TrustStateEvent[] {
   return [

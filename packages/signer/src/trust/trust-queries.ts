@@ -130,8 +130,8 @@ export interface ForkEvidence extends Fork {
 }
 
 /**
- * One of the two conflicting descriptors that were signed for one version (a fork). `revision` is the number of the newest targets document
- * that lists the descriptor. `signedBy` holds the ids of that document's signing keys.
+ * One of the two descriptors of a fork. `revision` is the number of the newest targets document that lists the descriptor. `signedBy` holds
+ * the ids of that document's signing keys.
  */
 interface ForkSide {
   readonly hash: string

@@ -21,7 +21,7 @@ import type { AcceptedDocument, DocumentInfo, TrustState, TrustStateEvent } from
 export interface TrustResult {
   readonly verdict: Verdict<DocumentInfo>
   readonly state: TrustState
-  /** Changes that the peer has to act on. Forks (conflicting descriptors) come first. */
+  /** Changes that the peer has to act on. Forks come first. */
   readonly facts: readonly TrustStateEvent[]
 }
 

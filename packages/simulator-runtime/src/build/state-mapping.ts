@@ -58,10 +58,7 @@ export interface StateBuildKeyPrefixes {
 /** The collections of the old and of the new version, each at its place in the database. */
 export type ConvertedCollections = OldAndNew<readonly MountedCollection[]>
 
-/**
- * Returns the mapping that builds a twin's state from the previous version's state. A twin is a simulation object with a complete state of
- * its own.
- */
+/** Returns the mapping that builds a twin's state from the previous version's state. */
 export function createTwinStateMapping(
   map: Mapping,
   prefixes: StateBuildKeyPrefixes,

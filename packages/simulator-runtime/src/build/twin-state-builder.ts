@@ -27,9 +27,8 @@ export interface TwinStateBuilderInit extends Omit<UpgradeStatePreparationInit, 
 }
 
 /**
- * Builds the state of every new twin, and then starts to serve the twin's version. A twin is a simulation object with a complete state of
- * its own. The twins are built in ascending order of version, because each state is built from the previous version's state. If the process
- * is killed, the next process starts the build again (R13).
+ * Builds the state of every new twin, and then starts to serve the twin's version. The twins are built in ascending order of version,
+ * because each state is built from the previous version's state. If the process is killed, the next process starts the build again (R13).
  */
 export class TwinStateBuilder {
   readonly #init: TwinStateBuilderInit

@@ -24,7 +24,7 @@ export interface ExternalCallManagerInit extends PeerCallInit {
   readonly access: unknown
   /** Queues the calls that are sent to other peers after the commit. Present only for a command. */
   readonly outbox?: Outbox
-  /** Runs the steps of a flow, which is a multi-step method. Present only for a flow. */
+  /** Runs the steps of a flow. Present only for a flow. */
   readonly steps?: FlowStepContext
 }
 

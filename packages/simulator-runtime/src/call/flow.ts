@@ -44,7 +44,7 @@ interface StepRunners {
   readonly onError: (error: unknown, facade: Facade, method: FacadeMethod) => void
 }
 
-/** Runs all flows of a host. A flow is a method with several steps. Each step runs as a separate request, like a call from a client. */
+/** Runs all flows of a host. Each step of a flow runs as a separate request, like a call from a client. */
 export class FlowRunner {
   readonly #requests: RequestEnvironment
   readonly #runners: StepRunners

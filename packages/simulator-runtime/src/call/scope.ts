@@ -437,10 +437,7 @@ export class CallScope implements RequestScope {
     }
   }
 
-  /**
-   * Runs a call from a simulation object to its delegate, which serves the neighbouring version that is closer to the running object.
-   * Shadow methods (which mirror commands) also use this method to read the state of another version.
-   */
+  /** Runs a call from a simulation object to its delegate. Shadow methods also use this method to read the state of another version. */
   callDelegate(
     maker: Facade | undefined,
     delegate: Facade,
@@ -490,8 +487,8 @@ export class CallScope implements RequestScope {
   }
 
   /**
-   * Runs a command that a simulation object calls on its delegate, which is the object or simulation object behind it. If the command
-   * fails, all its writes are rolled back, even if the calling simulation object catches the error (R12).
+   * Runs a command that a simulation object calls on its delegate. If the command fails, all its writes are rolled back, even if the
+   * calling simulation object catches the error (R12).
    */
   async #runNestedCommand(
     maker: Facade | undefined,

@@ -27,7 +27,7 @@ export interface CommandToMirror {
   readonly draws: SharedRandomState
 }
 
-/** Lets the shadow methods, which mirror a command in other versions, draw the same random values as the command itself. */
+/** Lets the shadow methods of a command draw the same random values as the command itself. */
 interface SharedRandomState {
   /** The position in the request's random stream just before the command. */
   readonly offset: number
@@ -38,7 +38,7 @@ interface SharedRandomState {
   readonly streams: RandomStream[]
 }
 
-/** One run of a shadow method, which mirrors a command in the state of another version. */
+/** One run of a shadow method. */
 export interface ShadowMethodRun {
   readonly listener: ShadowingVersion
   readonly draws: SharedRandomState
@@ -66,7 +66,7 @@ export interface ShadowMethodScope extends DelegateCallRunner {
 }
 
 /**
- * Runs the shadow methods, which mirror a command in the states of other versions (§7).
+ * Runs the shadow methods of a command in the other versions (§7).
  *
  * The command spreads outward from its own version. The two neighbouring versions run their shadow methods first. Each shadow method
  * returns the calls that would have the same effect in its own version. The next version's shadow methods mirror those calls, and so on.
@@ -158,10 +158,7 @@ async function runShadowMethod(
   return undefined
 }
 
-/**
- * The argument of a shadow method, which mirrors a command of another version. It contains that command, and the state before and after the
- * command.
- */
+/** The argument of a shadow method. It contains that command, and the state before and after the command. */
 class ShadowedCommand {
   readonly args: readonly unknown[]
   readonly result: unknown

@@ -3,10 +3,7 @@ import type { LoadedCode } from './load-code.js'
 import { createFacade, type Facade, type FacadeCode } from './facade.js'
 import { indexSpacesOf } from '../collections/catalog.js'
 
-/**
- * The versions that this host serves, and those that it cannot serve. Each served version has a façade, which is either the running object
- * or a simulation object.
- */
+/** The versions that this host serves, each with its façade, and those that it cannot serve. */
 export interface FacadeChain {
   readonly facades: ReadonlyMap<number, Facade>
   readonly withdrawn: ReadonlyMap<number, Withdrawn>

@@ -232,8 +232,8 @@ function matchDeclaredCalls(
 }
 
 /**
- * Collects a class's shadow methods, which mirror the commands of the neighbouring version (§7). Each of those commands needs one: for
- * example, `$post` mirrors the command `post`.
+ * Collects a class's shadow methods for the commands of the neighbouring version (§7). Each of those commands needs one: for example,
+ * `$post` mirrors the command `post`.
  */
 function collectShadowMethods(code: SimulationDefinition, delegate: Contract): ShadowMethodTable {
   const prototype = code.implementation.prototype as Record<string, unknown>

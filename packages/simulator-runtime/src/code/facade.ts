@@ -35,15 +35,9 @@ export interface FacadeCode {
   readonly className: string
   readonly implementation: new (ctx: object) => object
   readonly methods: ReadonlyMap<string, FacadeMethod>
-  /**
-   * The methods that update this simulation object's state after each command of its delegate. The delegate is the version to which the
-   * simulation object forwards its calls.
-   */
+  /** The methods that update this simulation object's state after each command of its delegate. */
   readonly delegateShadows: ShadowMethodTable | undefined
-  /**
-   * The methods that update the delegate's state after each command of this version (§8). The delegate is the neighbouring version that is
-   * closer to the running object. Only twin upgrades have these methods.
-   */
+  /** The methods that update the delegate's state after each command of this version (§8). Only twin upgrades have these methods. */
   readonly reverseShadows: ShadowMethodTable | undefined
   /** The code that handles intercepted calls in place of the running object. Present only if this simulation object is an interceptor. */
   readonly instead: FacadeCode | undefined
@@ -85,10 +79,7 @@ export interface FacadeMethod {
 
 export type ShadowMethod = (this: object, call: object) => unknown
 
-/**
- * A class and its shadow methods, which mirror the commands of another version. Each shadow method is keyed by the name of the command that
- * it mirrors.
- */
+/** A class and its shadow methods. Each shadow method is keyed by the name of the command that it mirrors. */
 export interface ShadowMethodTable {
   readonly implementation: new (ctx: object) => object
   readonly shadows: ReadonlyMap<string, ShadowMethod>
@@ -114,8 +105,8 @@ export interface Facade extends FacadeCode {
   readonly id: number
   readonly delegate: Facade | undefined
   /**
-   * Creates `ctx.delegate`, through which a simulation object calls the neighbouring version that is closer to the running object. Absent
-   * for the object itself and for the simulation objects of twin upgrades, because they make no such calls.
+   * Creates `ctx.delegate`, through which a simulation object calls its delegate. Absent for the object itself and for the simulation
+   * objects of twin upgrades, because they make no such calls.
    */
   readonly delegateFor: ((request: DelegateCallRunner) => object) | undefined
   /** Creates a read-only view of this version. When another version mirrors a command, its shadow method uses the view to query this version. */
@@ -143,8 +134,8 @@ export interface ShadowingVersion extends ShadowMethodTable {
 }
 
 /**
- * Connects the code of one version to its delegate, which serves the neighbouring version that is closer to the running object. The stub
- * for calling the delegate is a class with real methods, because a Proxy would make calls slower.
+ * Connects the code of one version to its delegate. The stub for calling the delegate is a class with real methods, because a Proxy would
+ * make calls slower.
  */
 export function createFacade(
   code: FacadeCode,

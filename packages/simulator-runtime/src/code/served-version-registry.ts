@@ -241,9 +241,8 @@ export function createUnmirrorableCommandFailure(facade: Facade, by: Facade, met
 }
 
 /**
- * Returns the contract version that the host must stop serving if this code fails. Usually that is the version that the code serves.
- * An interceptor is a future simulation object that also handles the calls of the running version. If it fails, the host stops serving only
- * the future version.
+ * Returns the contract version that the host must stop serving if this code fails. Usually that is the version that the code serves. If an
+ * interceptor fails, the host stops serving only the future version.
  */
 export function findContractVersionToStopServing(facade: FacadeCode): number {
   return facade.interceptorRevision ?? facade.revision

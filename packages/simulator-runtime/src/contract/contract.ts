@@ -134,8 +134,7 @@ export type ObjectOf<C extends Contract> = {
 }
 
 /**
- * The methods that a simulation object can call through `ctx.delegate`, which serves the neighbouring version that is closer to the running
- * object. The arguments are validated. The results are not validated again.
+ * The methods that a simulation object can call through `ctx.delegate`. The arguments are validated. The results are not validated again.
  */
 export type DelegateOf<C extends Contract> = {
   readonly [M in keyof C['methods']]: (

@@ -178,8 +178,8 @@ type EntryOf<Definitions, Name> = Name extends keyof Definitions
  * The types of the JSON values outside collections. Each value in this record is the old type, or a pair of the old and the new type.
  *
  * Each name in this record selects the entries that have the type. A name can be a key, a key prefix that ends before a `/`, or the name of
- * a sublevel (a named section of the state). Nested sublevels are joined by `/`, and `*` stands for any text without `/`. If several names
- * match an entry, the longest name applies.
+ * a sublevel. Nested sublevels are joined by `/`, and `*` stands for any text without `/`. If several names match an entry, the longest
+ * name applies.
  */
 export type StoredTypes = Readonly<
   Record<string, StandardSchemaV1 | readonly [old: StandardSchemaV1, next: StandardSchemaV1]>

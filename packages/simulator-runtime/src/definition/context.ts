@@ -128,9 +128,9 @@ export interface ObjectContext<Config = unknown, Collections = NoCollections> {
 }
 
 /**
- * The context of a simulation object, which serves a version that the peer does not run. A simulation object has its own state and can call
- * its delegate. The delegate is either the running object, or the simulation object that is one version closer to the running object.
- * `config` is the configuration of the upgrade's new class.
+ * The context of a simulation object. A simulation object has its own state and can call its delegate. The delegate is either the running
+ * object, or the simulation object that is one version closer to the running object. `config` is the configuration of the upgrade's new
+ * class.
  */
 export interface SimulationContext<Delegate extends Contract, Config = unknown> extends ObjectContext<Config> {
   readonly delegate: DelegateOf<Delegate>

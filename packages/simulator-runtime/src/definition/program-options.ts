@@ -42,9 +42,9 @@ export interface ProgramOptions {
    */
   readonly privateNetwork?: boolean
   /**
-   * Whether the dry run of an upgrade (the rehearsal) starts the program on a copy of the data, while the real program keeps running. Pass
-   * a command to start the copy with that command instead of `run`. The copy runs in isolation, without a network. If this is `false`, the
-   * rehearsal neither starts the program nor runs the migration. Default: true.
+   * Whether the rehearsal of an upgrade starts the program on a copy of the data, while the real program keeps running. Pass a command to
+   * start the copy with that command instead of `run`. The copy runs in isolation, without a network. If this is `false`, the rehearsal
+   * neither starts the program nor runs the migration. Default: true.
    */
   readonly rehearse?: boolean | readonly string[]
   /**

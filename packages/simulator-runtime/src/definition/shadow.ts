@@ -39,8 +39,8 @@ export interface EquivalentCall<C extends Contract = Contract> {
 export const opaque = 'opaque' as const
 
 /**
- * The result of a shadow method, which mirrors a command of another version. The result translates that command into calls of the shadow
- * method's own version that have the same effect. One call is typical. An empty list means that nothing changed.
+ * The result of a shadow method. The result translates that command into calls of the shadow method's own version that have the same
+ * effect. One call is typical. An empty list means that nothing changed.
  */
 export type ShadowAnswer<Serves extends Contract> = ReadonlyArray<EquivalentCall<Serves>> | typeof opaque
 

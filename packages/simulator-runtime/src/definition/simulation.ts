@@ -32,9 +32,8 @@ export interface DirectInit<Delegate extends Contract, Serves extends Contract, 
 }
 
 /**
- * A simulation object that mirrors its delegate's commands in its own state (R11, §7). The delegate serves the neighbouring version that is
- * closer to the running object. For every command `m` of the delegate, the simulation class needs a shadow method `$m`. The shadow method
- * runs after the command, in the same atomic step.
+ * A simulation object that mirrors its delegate's commands in its own state (R11, §7). For every command `m` of the delegate, the
+ * simulation class needs a shadow method `$m`. The shadow method runs after the command, in the same atomic step.
  */
 export interface ShadowedInit<
   Delegate extends Contract,
@@ -50,8 +49,7 @@ export interface ShadowedInit<
 }
 
 /**
- * A simulation object that serves its own version, and also intercepts all calls to its delegate (R11). The delegate serves the
- * neighbouring version that is closer to the running object.
+ * A simulation object that serves its own version, and also intercepts all calls to its delegate (R11).
  *
  * An interceptor has two classes that share one state. `implementation` handles the calls to the simulated version, and `instead` handles
  * the intercepted calls. `disallow` applies only to the simulated version, because an interceptor cannot refuse the delegate's methods.

@@ -48,7 +48,7 @@ export function wasCallDeclinedOrRemoved({ cause }: DeadLetter): boolean {
   return cause === 'declined' || cause === 'removed'
 }
 
-/** Builds the dead-letter metadata for a queued call that the outbox no longer tries to deliver. */
+/** Builds the dead-letter metadata for a queued call. */
 export function toStoredDeadLetter(waiting: OutboxEntry, cause: DeadLetterCause): StoredDeadLetter {
   const { attempts: _attempts, ...call } = toQueuedCall(waiting)
   const mayHaveRun = call.mayHaveRun || cause === 'unknownOutcome'

@@ -100,10 +100,7 @@ export function computeMetaAfterLosslessRollback(meta: StateMeta, object: Object
   }
 }
 
-/**
- * Returns the `meta` record after the rollback of upgrades that have only added to the contract (extensions). The old class reuses the
- * current state, so no data is lost.
- */
+/** Returns the `meta` record after the rollback of extensions. The old class reuses the current state, so no data is lost. */
 export function computeMetaAfterExtensionRollback(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
   const { revision } = object
   const past = Object.fromEntries(Object.entries(meta.spaces.past).filter(([each]) => Number(each) < revision))

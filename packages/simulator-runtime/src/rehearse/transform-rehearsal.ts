@@ -28,7 +28,7 @@ import {
 import { replayStoredEntries, type EntryReplayResult, type StateSampleLimits } from './replay-entries.js'
 import { findInPlaceCode } from '../record/changes.js'
 
-/** The input of a rehearsal (a dry run of an upgrade). `stateDirectory` must hold a copy of the state, from `shareDatabase`. */
+/** The input of a rehearsal. `stateDirectory` must hold a copy of the state, from `shareDatabase`. */
 interface TransformRehearsalInit extends Pick<
   HostRuntimeInit,
   'plan' | 'network' | 'load' | 'stateDirectory' | 'random' | 'onProgress'

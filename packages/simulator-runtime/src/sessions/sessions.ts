@@ -47,10 +47,7 @@ export type SessionBeginResult =
 export interface SessionRequestPermit {
   readonly session: string
   readonly seq: number
-  /**
-   * Records that the request has begun, so that no retry reruns it. A flow (a method with several steps) must call this before its first
-   * effect (§9).
-   */
+  /** Records that the request has begun, so that no retry reruns it. A flow must call this before its first effect (§9). */
   begin(layer: WriteLayer): void
   /** Registers the request's pending response, so that a retry that arrives while the request runs can wait for it. */
   setPendingResponse(answer: Promise<Uint8Array>): void

@@ -225,8 +225,8 @@ export class ReadOnlyStateAccess extends RevocableAccess implements StateAccess 
 }
 
 /**
- * Refuses all state access by a flow, which is a method with several steps. A flow is not atomic, so it must not write. It must not read
- * either, because commands can run between two reads. Instead, a flow calls queries and commands of its own object (§9).
+ * Refuses all state access by a flow. A flow is not atomic, so it must not write. It must not read either, because commands can run between
+ * two reads. Instead, a flow calls queries and commands of its own object (§9).
  */
 export class DeniedStateAccess extends RevocableAccess implements StateAccess {
   read(): never {

@@ -108,7 +108,7 @@ export class TestNetwork {
     return queued.filter(({ peer }) => this.#nodes.has(peer)).length
   }
 
-  /** Returns a node's dead letters: the calls that it has queued with `ctx.after`, but no longer tries to deliver. */
+  /** Returns a node's dead letters, which it had queued with `ctx.after`. */
   deadLetters(name: string): readonly DeadLetter[] {
     const queue = this.#node(name).object.host.deadLetters()
     if (queue === undefined)

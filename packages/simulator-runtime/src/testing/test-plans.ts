@@ -149,10 +149,7 @@ export class TestHostPlanBuilder {
     return revision > 1 && this.#definitionOf(revision)?.instar === 'class'
   }
 
-  /**
-   * Returns the contract ids of the extensions after version `low`, up to and including version `high`. An extension is a version that only
-   * adds to the previous contract.
-   */
+  /** Returns the contract ids of the extensions after version `low`, up to and including version `high`. */
   #listExtensions(low: number, high: number): string[] {
     const revisions = this.#distinctRevisions.filter(each => each > low && each <= high)
     const extensions = revisions.filter(each => this.#isExtension(each))
@@ -288,10 +285,7 @@ function toCodeRef(version: number): CodeRef {
   return { bundle: `${version}`.padStart(64, '0'), entry: `${version}` }
 }
 
-/**
- * Derives a version's chain id (normally the hash of its history) from the version number. The number is enough, because it is unique in
- * these tests.
- */
+/** Derives a version's chain id from the version number. The number is enough, because it is unique in these tests. */
 function chainIdOf(version: number): string {
   return version.toString(16).padStart(16, '0')
 }
@@ -315,10 +309,7 @@ export function areSameContracts(a: Contract, b: Contract): boolean {
   return a === b || (a.name === b.name && methods(a) === methods(b))
 }
 
-/**
- * Returns the revision of each version. The revision is the number of the version that introduced this version's contract (§6). For
- * example, a patch has the same revision as the version before it.
- */
+/** Returns the revision of each version (§6). For example, a patch has the same revision as the version before it. */
 export function computeContractRevisions(versions: TestVersions): readonly number[] {
   const revisions: number[] = []
   for (const [i, definition] of versions.entries()) {

@@ -31,7 +31,7 @@ export interface StoredTimer {
   readonly earlier?: readonly EarlierCall[]
 }
 
-/** A special value for a timer's `revision` (the contract version to call): the timer calls whichever version the peer is running. */
+/** A special value for a timer's `revision`: the timer calls whichever version the peer is running. */
 export const runningRevisionPlaceholder = 0
 
 /** The name of the timer that runs the class's method `onMembersChanged`. Authors cannot set or clear it. */

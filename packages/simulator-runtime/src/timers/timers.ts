@@ -21,9 +21,8 @@ import type { HostRuntimeInit } from '../host-types.js'
 // 1. The peer asks the host for due timers. The host stores a retry time for each of them.
 // 2. The peer calls each timer's command as the timer's `caller`, and passes the timer's name in place of the arguments.
 //
-// The timer is removed atomically with the command's effects. So the command takes effect once, and any failure leads to a retry.
-// A flow, which is a method with several steps, is not atomic. Its timer is removed only after the flow has returned, so the flow runs at
-// least once.
+// The timer is removed atomically with the command's effects. So the command takes effect once, and any failure leads to a retry. A flow is
+// not atomic. Its timer is removed only after the flow has returned, so the flow runs at least once.
 
 /** Describes a timer without its arguments. */
 export type TimerInfo = Pick<StoredTimer, 'name' | 'revision' | 'method' | 'caller' | 'nextMs' | 'everyMs' | 'attempts'>
@@ -48,7 +47,7 @@ export interface TimerControl {
    * Returns a batch of due timers for the given contract versions, earliest first. A retry is scheduled for each returned timer, so the
    * timer becomes due again if the peer fails to run it.
    *
-   * @param running the names of the timers whose multi-step methods (flows) are still running. These timers are not returned.
+   * @param running the names of the timers whose flows are still running. These timers are not returned.
    */
   takeDue(revisions: readonly number[], running?: readonly string[]): Promise<DueTimers>
   /** Returns the timers that are due first, at most `countMax` of them. */

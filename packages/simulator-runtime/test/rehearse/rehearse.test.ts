@@ -1,4 +1,4 @@
-// Tests of rehearsals, which run an upgrade on a copy of the state.
+// Tests of rehearsals.
 
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

@@ -389,10 +389,7 @@ export function recordTestLoadOutcome(context: StepContext, progress: VersionPro
   }
 }
 
-/**
- * Whether a version cannot serve calls yet, because the state of a twin is still being built. A twin is a simulation object with its own
- * state.
- */
+/** Whether a version cannot serve calls yet, because the state of a twin is still being built. */
 export function isTwinBeingBuilt({ host, log, lineage }: PeerState, version: number): boolean {
   if (lineage === undefined || host.building.size === 0) return false
   const { revision } = classAtVersion(log, lineage, version)

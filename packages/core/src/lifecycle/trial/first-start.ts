@@ -1,6 +1,6 @@
 // When an upgrade changes a container, the container may migrate its data as it starts. Without a health check, that migration may still be
-// running when the trial begins. This period is called the *first start*. If it is interrupted, the next start could skip the rest of the
-// migration. So the journal records the state of each first start, and an interrupted one never counts as finished (R25):
+// running when the trial begins. If this first start is interrupted, the next start could skip the rest of the migration. So the journal
+// records the state of each first start, and an interrupted one never counts as finished (R25):
 //
 //     running → finished: the trial can commit
 //             → interrupted → undone: the peer returns to the snapshot, and upgrades again
@@ -34,8 +34,8 @@ export const firstStartWaitReason: Reason = {
 }
 
 /**
- * Records whether a version's first start is running, interrupted, undone or over. During a first start, the program may still be migrating
- * its data. This journal entry is written before the entry that marks the version as running.
+ * Records whether a version's first start is running, interrupted, undone or over. This journal entry is written before the entry that
+ * marks the version as running.
  */
 export function recordFirstStartState(
   context: StepContext,
@@ -82,10 +82,7 @@ export function mayHaveRunStepsOutsideSnapshot({ phase, undoNeedsOperator }: Ver
   return phase === 'transforming' && undoNeedsOperator === true
 }
 
-/**
- * Records how the running version's first start has ended. During a first start, the program may still be migrating its data. Does nothing
- * if no first start is in progress.
- */
+/** Records how the running version's first start has ended. Does nothing if no first start is in progress. */
 export function endFirstStart(context: StepContext, outcome: 'finished' | 'interrupted' | 'stopped'): void {
   const progress = context.state.versions.get(context.state.running)
   if (progress?.firstStart !== 'running') return

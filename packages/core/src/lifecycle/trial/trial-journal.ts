@@ -99,7 +99,7 @@ export function toCallStatsJournalFields(trial: TrialMonitor): TrialEntryFields 
   return { ...kept(trial), outgoing: kept(trial.outgoing) }
 }
 
-/** Returns the journal's fields about a version's first start. During a first start, the program may still be migrating its data. */
+/** Returns the journal's fields about a version's first start. */
 export function toFirstStartJournalFields({
   firstStart,
   interruptions,

@@ -41,9 +41,8 @@ import { findHostDownWait, findHostSwitchWait, maybeEvaluateSchedule, slotForUpg
 import { findUnmetPrecondition, type Precondition, pursuePreconditions } from '../preconditions.js'
 import { announcesVersionSkip } from '../../roster/entry.js'
 
-// A peer that has fallen behind upgrades through several versions in one host switch (§14). Such a *multi-version upgrade* is stored in the
-// field `walk`. It has one rehearsal, and only its last version gets a trial. This is safe because other peers have already committed all
-// of these versions.
+// A peer that has fallen behind catches up in a multi-version upgrade (§14), which is stored in the field `walk`. It has one rehearsal, and
+// only its last version gets a trial. This is safe because other peers have already committed all of these versions.
 //
 // The peer does not fetch the code of the patches that it skips. If one of the versions is blocked, the multi-version upgrade ends at the
 // version before it. If the upgrade fails, the peer upgrades one version at a time.

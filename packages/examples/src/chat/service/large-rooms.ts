@@ -5,8 +5,8 @@ import { rooms } from './contracts.ts'
 const keyOf = (index: number): string => String(index).padStart(12, '0')
 
 /**
- * Version 1 with a new storage layout, which needs a migration. Each room is a sublevel (a section of the database) with one entry per
- * message. The sublevel `Counts` stores the number of messages in each room.
+ * Version 1 with a new storage layout, which needs a migration. Each room is a sublevel with one entry per message. The sublevel `Counts`
+ * stores the number of messages in each room.
  */
 class LargeRooms {
   readonly #ctx: ObjectContext

@@ -12,7 +12,7 @@ import type { FinishedQueryRun, Subscriber } from './subscriber.js'
 import type { WatchRequest } from './subscription.js'
 
 export interface QueryRunnerInit extends Pick<RouterInit, 'routes' | 'host' | 'record'> {
-  /** Returns the plan (the versions and their code) that the service runs now. If the service is stopped, returns its last plan. */
+  /** Returns the host plan that the service runs now. If the service is stopped, returns its last plan. */
   readonly plan?: () => ServedHostPlan['plan'] | undefined
   /** The machine's boot id. It changes whenever the machine may have lost writes that were not synced. */
   readonly bootId?: string

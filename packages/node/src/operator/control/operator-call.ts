@@ -46,7 +46,7 @@ export async function* watchQueryAsOperator(
     yield { result: JSON.parse(toJsonText(value)) as Json, ...event, peer, class: className, version }
 }
 
-/** Requests the contract (the methods) of a version from a peer. @throws CallError, InstarError BadInput */
+/** Requests the contract of a version from a peer. @throws CallError, InstarError BadInput */
 export async function fetchContractAsOperator(
   init: OperatorCallInit,
   request: ContractRequest,

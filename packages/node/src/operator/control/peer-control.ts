@@ -195,15 +195,15 @@ export class PeerController {
   }
 
   /**
-   * Blocks this peer's upgrade to one version or to all versions. This block, called a hold, applies even after the upgrade's deadline.
-   * Resolves when the hold is stored.
+   * Blocks this peer's upgrade to one version or to all versions. The hold applies even after the upgrade's deadline. Resolves when the
+   * hold is stored.
    */
   hold(target: HoldTarget): Promise<void> {
     return submitOperatorCommand(this.#init.engine, 'hold', target === 'all' ? undefined : target)
   }
 
   /**
-   * Lifts an operator's block on upgrades (a hold). If the named version has failed at this peer, the peer tries it again.
+   * Lifts an operator's hold. If the named version has failed at this peer, the peer tries it again.
    *
    * The target `all` also resolves a duplicated identity: if two processes run as this peer, this process becomes the one that accepts
    * commands.
@@ -245,8 +245,8 @@ export class PeerController {
   }
 
   /**
-   * Whether the service runs without a host process, the child process that runs the author's code. Existing software needs a host process
-   * only if it has code that translates calls between versions. A service without a host process has no timers and no outbox.
+   * Whether the service runs without a host process. Existing software needs a host process only if it has code that translates calls
+   * between versions. A service without a host process has no timers and no outbox.
    */
   #needsNoHost(): boolean {
     return this.#init.driver.serving && !this.#init.host.serving

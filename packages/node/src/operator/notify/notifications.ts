@@ -39,7 +39,7 @@ export type OperatorNotification = z.output<typeof operatorNotificationSchema>
 export const reportedEventsSchema = z.object({
   /** The newest committed version numbers at the last check: `service` for the service, and `instar` for the updates of Instar itself. */
   committed: z.object({ service: z.int(), instar: z.int() }).partial(),
-  /** The kinds of waits and failures that were already reported for each version. The key is the version's chain id (the hash of its history). */
+  /** The kinds of waits and failures that were already reported for each version. The key is the version's chain id. */
   versions: z.record(z.string(), z.array(z.string())),
   /** The text of each reported problem. The key consists of the problem's code, version and subject. */
   problems: z.record(z.string(), z.string())

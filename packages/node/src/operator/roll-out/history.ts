@@ -222,7 +222,7 @@ export class RollOutHistoryRecorder {
     const { running } = this.#init.state()
     this.#log = log
     this.#recorded = new WeakSet()
-    // Compare the chain ids (the hashes of the version history). After a fork, the same version number can belong to another release.
+    // Compare the chain ids. After a fork, the same version number can belong to another release.
     const kept = this.#releases.filter(({ version, chainId }) => (log[version - 1]?.chainId ?? chainId) === chainId)
     const added = log
       .slice(Math.max(1, running - 1, kept.at(-1)?.version ?? 0))

@@ -43,7 +43,7 @@ export const deadLetterRetryResponseSchema = z.object({
     .describe('The selected dead letters that stay in the queue. A deliberate one is retried only by its id.')
 })
 
-/** A dead letter: a queued call that the outbox no longer tries to deliver. */
+/** The summary of a dead letter. */
 export type DeadLetterSummary = z.infer<typeof deadLetterSchema>
 /** Selects dead letters by their ids, by their receiver, or all of them. */
 export type DeadLetterSelector = z.infer<typeof deadLetterSelectorSchema>

@@ -2,7 +2,7 @@ import * as z from 'zod'
 
 const count = z.int().min(0)
 
-/** The progress of a trial at this peer. A trial is the period after an upgrade in which the peer can still roll back (§15). */
+/** The progress of a trial at this peer (§15). */
 export const trialReportSchema = z.object({
   calls: count.describe(
     'Calls that the object has served in the trial, within the measured window. Refused calls do not count.'

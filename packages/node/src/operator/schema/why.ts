@@ -64,7 +64,7 @@ const versionExplanationSchema = z.object({
     )
 })
 
-/** Describes a façade, which is the code that serves one version at a peer. A façade is either the running service object or a simulation object. */
+/** Describes one façade of this peer. */
 const facadeSummarySchema = z.object({
   version: z
     .int()

@@ -68,7 +68,7 @@ export interface PeerOptions extends DriverOptions {
   readonly labels?: Labels
   /** Online keys with which this peer renews trust documents (§5). Pass them at each start, because they are never stored. */
   readonly onlineKeys?: OnlineKeysOptions
-  /** Whether this peer may run programs (existing software), which needs their driver in `drivers`. The setting is saved. */
+  /** Whether this peer may run programs, which needs their driver in `drivers`. The setting is saved. */
   readonly allowPrograms?: boolean
   /** Whether anyone may call this peer without a credential, over libp2p and HTTP. The setting is saved. */
   readonly public?: boolean

@@ -96,7 +96,7 @@ export async function configureStoppedOrNewPeer(
 
 /**
  * Adopts the folders of an existing service for a peer that has no state yet. `data`, if given, becomes the data folder. The other folders
- * become volumes (additional named folders of the program).
+ * become volumes.
  * @throws InstarError BadInput, BadConfig, DiskFull, AccessDenied
  */
 export async function adoptFolders(

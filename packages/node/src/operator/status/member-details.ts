@@ -16,10 +16,7 @@ export interface MemberDetailsFetcherInit {
 }
 
 const storeKey = 'names-of-members'
-/**
- * The stored names of members. Each name is valid for one epoch, which is one run of the member's peer. That is because a name can change
- * only at a restart.
- */
+/** The stored names of members. Each name is valid for one epoch of the member. That is because a name can change only at a restart. */
 const storedSchema = z.array(z.tuple([z.string(), z.object({ name: z.string(), epoch: z.int() })]))
 const retry = { retryMinMs: 500, retryMaxMs: 300_000 }
 const concurrentRequestsMax = 8

@@ -8,9 +8,8 @@ import type { MemberDetailsFetcher } from './member-details.js'
 const reasonsMax = 16
 
 /**
- * Builds the failure details that this peer shares with support members, who may read other peers' errors. The details contain the full
- * text of each reason that this peer has announced. They also contain the last output lines of a failed program, or the errors that the
- * service's class has thrown.
+ * Builds the failure details that this peer shares with support members. The details contain the full text of each reason that this peer
+ * has announced. They also contain the last output lines of a failed program, or the errors that the service's class has thrown.
  */
 export function buildSharedFailureOutput(
   state: Readonly<PeerState>,
@@ -65,8 +64,8 @@ function explainMissingOutput(mayRead: boolean, details: PeerSupportDetails | un
   const where = 'For the full error, run `instar why` at that peer'
   if (!mayRead) return `Only support members may read the output of other peers. ${where}.`
   if (details === undefined) return `That peer does not respond now. ${where}, or try again here when it is back.`
-  // A peer sends its name to every member that it recognises as a support member (one that may read its errors). So if the name is missing,
-  // the other peer does not recognise this peer as one.
+  // A peer sends its name to every member that it recognises as a support member. So if the name is missing, the other peer does not
+  // recognise this peer as one.
   if (details.name === undefined)
     return `That peer does not know yet that this one is a support member. ${where}, or try again here later.`
   return `That peer does not share its output. ${where}, or restart it with --set shareOutput=true.`

@@ -1,5 +1,5 @@
-// Decides which removals (revocations and members declared gone) stay in the admission document, and which move to its overflow pages (§5).
-// Releases before 0.5.0 cannot read the pages, so the document itself holds the most important removals, in this order:
+// Decides which removals stay in the admission document, and which move to its overflow pages (§5). Releases before 0.5.0 cannot read the
+// pages, so the document itself holds the most important removals, in this order:
 // 1. the revocations that the document already lists
 // 2. other revocations
 // 3. members declared gone, the newly declared ones first
@@ -56,9 +56,8 @@ const revocationReserveBytes = 4096
 const bytesMax = documentBodyBytesMax('admission')
 
 /**
- * Applies a change to the list of removals (revocations and members declared gone). Then splits that list between the admission document
- * and its overflow pages. If this peer lacks a page, the new document still links to that page. So the peer can propose a revocation even
- * while a page is missing.
+ * Applies a change to the list of removals. Then splits that list between the admission document and its overflow pages. If this peer lacks
+ * a page, the new document still links to that page. So the peer can propose a revocation even while a page is missing.
  * @throws InstarError BadInput
  */
 export function paginateAdmissionDocument(
@@ -98,7 +97,7 @@ export function paginateAdmissionDocument(
   return { body: build([...inside, encodePageLinkAsExclusion({ hash: pages[0].hash, hasRevocations })]), pages }
 }
 
-/** Returns the list of removals (revocations and members declared gone) after a change. The new removals come first. */
+/** Returns the list of removals after a change. The new removals come first. */
 function applyChange(before: readonly AdmissionRemoval[], change: RemovalChange): AdmissionRemoval[] {
   const { revoke = [], exclude = [], forget = [], readmit = [] } = change
   const next = new Map([...exclude, ...revoke].map(each => [toKey(each), each]))
@@ -150,8 +149,8 @@ function selectUnpagedRemovals(
 }
 
 /**
- * Distributes removals (revocations and members declared gone) over the overflow pages. Each existing removal stays on its page, and new
- * removals go to the first page. So after a change, peers usually need to fetch only the first page.
+ * Distributes removals over the overflow pages. Each existing removal stays on its page, and new removals go to the first page. So after a
+ * change, peers usually need to fetch only the first page.
  */
 function fillPages(
   removals: readonly AdmissionRemoval[],

@@ -77,9 +77,9 @@ const changeSchema = z.strictObject({
   revokeTokens: z.array(z.string()).max(2000).exactOptional(),
   /** The complete new configurations of groups. Build them with {@link buildNextGroupConfiguration}. */
   groups: z.array(groupConfigurationSchema).max(256).exactOptional(),
-  /** Ids of members that become support members (members that may read the errors that other peers share). */
+  /** Ids of members that become support members. */
   mark: z.array(peerIdSchema).max(256).exactOptional(),
-  /** Ids of members that stop being support members (members that may read the errors that other peers share). */
+  /** Ids of members that stop being support members. */
   unmark: z.array(z.string()).max(256).exactOptional()
 })
 
@@ -129,8 +129,7 @@ function buildNextAdmission(
     ...(tokens.length === 0 ? [] : [[tokensTargetPath, { format: 1, tokens }] as const]),
     ...[...configurations.values()].map(each => [groupTargetPath(each.group), { ...each }] as const)
   ]
-  // A revoked peer also stops being a support member (a member that may read the errors that other peers share). Otherwise `member revoke
-  // --undo` would silently restore its support rights.
+  // A revoked peer also stops being a support member. Otherwise `member revoke --undo` would silently restore its support rights.
   const revokedNow = (change.exclude ?? []).flatMap(({ peer, upToEpoch }) => (upToEpoch === undefined ? peer : []))
   const removed = new Set([...(change.unmark ?? []), ...revokedNow])
   const readers = [...support, ...(change.mark ?? [])].filter(peer => !removed.has(peer))

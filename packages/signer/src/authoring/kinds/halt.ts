@@ -74,8 +74,8 @@ function buildNextHaltBody(
   const changed = new Set(orders.map(each => each.version))
   for (const order of orders) {
     const named = trusted.named.run[order.version - 1]
-    // Check the order's chain id (the hash of the version's history) only if a trusted document lists the version. Right after a rotation
-    // of the authors' keys, no trusted document does.
+    // Check the order's chain id only if a trusted document lists the version. Right after a rotation of the authors' keys, no trusted
+    // document does.
     if (named !== undefined && named.chainId !== order.chainId)
       throw invalidProposalChangeError(`its order is for version ${order.version} of another history`)
   }

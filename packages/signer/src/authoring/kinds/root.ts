@@ -25,15 +25,12 @@ import {
 } from './role-change.js'
 
 /**
- * Resolves a fork, which is a version with two signed descriptors (§6). `keep` is the sha-256 of the winning descriptor. If `keep` is
- * `none`, both descriptors are invalid, and the network's history ends at the previous version.
+ * Resolves a fork (§6). `keep` is the sha-256 of the winning descriptor. If `keep` is `none`, both descriptors are invalid, and the
+ * network's history ends at the previous version.
  */
 type ForkDecisionEntry = Readonly<z.infer<typeof decisionSchema>>
 
-/**
- * A change of the root document: its keys, its thresholds, and its decisions on forks (versions with two conflicting descriptors). An empty
- * change only renews the document.
- */
+/** A change of the root document: its keys, its thresholds, and its decisions on forks. An empty change only renews the document. */
 export interface RootChange {
   readonly roles: Readonly<Partial<Record<TopLevelRole, RoleKeyChange>>>
   readonly decisions: readonly ForkDecisionEntry[]

@@ -72,7 +72,7 @@ function buildNextTargetsBody(
 
 /**
  * Returns the versions that must be signed again after the authors' keys were replaced. These are the versions in the old targets document,
- * adjusted by the root key holders' decisions on forks (versions with two conflicting descriptors).
+ * adjusted by the root key holders' decisions on forks.
  *
  * @throws InstarError ProposalConflict if there is a fork that the root has not decided
  */
@@ -122,14 +122,14 @@ function delegationOf(signed: JsonObject, role: DelegatedRole): RawRoleKeys | un
 
 /**
  * Returns a targets document's entries plus any other versions that this peer knows. Omits versions that the root key holders rejected when
- * they resolved a fork (two conflicting descriptors for one version).
+ * they resolved a fork.
  */
 export function mergeKnownVersionsIntoTargets({ named, targets }: TrustState, signed: JsonObject): JsonObject {
   const before = jsonField(signed, 'targets')
   const known = named.run.map(each => [each.version, each] as const)
   const { run, decisions } = named
-  // The root key holders can resolve a fork (two conflicting descriptors for one version) by rejecting both descriptors. The forked version
-  // and all later versions then become invalid.
+  // The root key holders can resolve a fork by rejecting both of its descriptors. The forked version and all later versions then become
+  // invalid.
   const end = Math.min(...[...decisions.keys()].filter(version => version > run.length))
   const versions = [...(targets?.model.upgrades.keys() ?? [])]
   const lost = new Set(versions.filter(version => decisions.has(version) || version >= end).map(upgradeTargetPath))

@@ -68,7 +68,7 @@ export const upgradeProposalRules: ProposalRules<UpgradeChange> = {
   parse: parseUpgrade
 }
 
-/** Returns the next version number and the latest version's chain id (the hash of its history). A new descriptor must contain both. */
+/** Returns the next version number and the latest version's chain id. A new descriptor must contain both. */
 export function buildNextDescriptorHeader({
   network,
   named
@@ -79,8 +79,8 @@ export function buildNextDescriptorHeader({
 /**
  * Builds the next targets document from the current entries, any other versions that this peer knows (§6), and the new version.
  *
- * @throws InstarError NotTrusted if this peer lacks an earlier version, ProposalConflict if the version already exists or a version has two
- *   conflicting descriptors (a fork), BadInput if the manifests do not match the descriptor
+ * @throws InstarError NotTrusted if this peer lacks an earlier version, ProposalConflict if the version already exists or a version is
+ *   forked, BadInput if the manifests do not match the descriptor
  */
 function buildNextTargetsBody(
   trusted: TrustState,
