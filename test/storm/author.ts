@@ -54,7 +54,10 @@ import {
 import { minuteMs, type ReleaseCode, type World } from './world.js'
 
 /** What the author changes in a release, and the options of the command. */
-export interface ReleaseChange extends Pick<ReleaseCode, 'flaw' | 'flawAt'> {
+export interface ReleaseChange
+  extends
+    Pick<ReleaseCode, 'flaw' | 'flawAt'>,
+    Partial<Pick<ReleaseSettings, 'deadline' | 'health' | 'stable' | 'retireAfter'>> {
   /**
    * Whether the release adds a migration step to a program, or a transform to a class. In a network without channels, the contract of the
    * class changes too.
@@ -71,8 +74,7 @@ export interface ReleaseChange extends Pick<ReleaseCode, 'flaw' | 'flawAt'> {
   /** Releases the last upgrade of a class again, with a corrected class. Ignored if the sources have changed since, or if `migrates` is set. */
   readonly repeats?: (typeof repeatedModules)[number] | undefined
   readonly back?: 'exact' | 'none' | undefined
-  readonly schedule?: 'eager' | 'manual' | 'rolling' | undefined
-  readonly retireAfter?: number
+  readonly schedule?: 'eager' | 'manual' | 'rolling' | Strategy | undefined
   readonly channel?: string | undefined
 }
 
@@ -227,22 +229,24 @@ export class SimulatedAuthor {
     )
   }
 
-  terms({ back, schedule, retireAfter = dayMs }: ReleaseChange): ReleaseSettings {
+  terms({ back, health, schedule = { type: 'waves' }, ...times }: ReleaseChange): ReleaseSettings {
+    const { deadline = 7 * dayMs, stable = minuteMs, retireAfter = dayMs } = times
     const strategies = {
       rolling: { type: 'rolling', maxUnavailable: 1 },
       eager: { type: 'eager' },
       manual: { type: 'manual' }
     } as const
-    const strategy: Strategy = schedule === undefined ? { type: 'waves' } : strategies[schedule]
+    const strategy = typeof schedule === 'string' ? strategies[schedule] : schedule
     return {
       title: 'storm',
       notes: '',
       nowMs: this.#world.simulation.wallMs(),
       back,
       schedule: { strategy, bundles: [], hints: [] },
-      deadline: 7 * dayMs,
+      deadline,
       deadlineSpread: 10 * minuteMs,
-      stable: minuteMs,
+      stable,
+      health,
       probation: 20_000,
       retireAfter
     }

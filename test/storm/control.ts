@@ -12,10 +12,18 @@ import { createRetryCounters } from '@instar/rpc'
 import { pino } from 'pino'
 import { onTestFinished } from 'vitest'
 import { certifiedAdmission } from '../../packages/core/test/claims.js'
+import { network } from '../../packages/formats/test/descriptors.js'
 import { PeerController, type PeerControllerInit } from '../../packages/node/src/operator/control/peer-control.js'
 import { PeerMetrics } from '../../packages/node/src/operator/metrics/peer-metrics.js'
 import { stateOf, type World } from './world.js'
 
+/** The fields of the status that the simulation lacks, but that the commands read. */
+const statusOutsideCore = {
+  network,
+  admission: { admitted: true, revoked: 0, excluded: [], groups: [] },
+  audit: { seq: 1, hash: '' },
+  expiries: []
+}
 const idleHost = { facades: [], calls: { running: 0, resent: 0 }, held: { calls: 0, total: 0 } }
 
 /**
@@ -37,7 +45,7 @@ export function createController(world: World, at: number, isOwnOnly = false): P
     },
     reporter: {
       ownVersions: () => world.status(peer).versions,
-      status: () => ({ ...world.status(peer), expiries: [] })
+      status: () => ({ ...world.status(peer), ...statusOutsideCore })
     },
     history: { signersOf: () => [], failureAt: () => undefined, lastStepAtMs: () => 0 },
     credentials: { hidesOthersProblems: () => isOwnOnly },

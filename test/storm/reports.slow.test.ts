@@ -1,31 +1,15 @@
 // Each story compares what `instar release` reports, in its plan and at its end, with what the peers really do.
-import type { AvailabilityGroup } from '@instar/core'
-import { shortenPeerId, type Descriptor } from '@instar/formats'
-import { findRollOutBlocker, predictUpgrade } from '@instar/planner'
+import { shortenPeerId } from '@instar/formats'
+import { findRollOutBlocker } from '@instar/planner'
 import { describe, expect, it } from 'vitest'
 import { tallyServiceRollOut } from '../../packages/cli/src/trust/follow-roll-out.js'
 import { certifiedAdmission } from '../../packages/core/test/claims.js'
 import { buildWhyReport } from '../../packages/node/src/operator/status/why.js'
 import { createController } from './control.js'
 import type { StormStep } from './steps.js'
-import { release, runStormSteps, thenMs } from './stories.js'
+import { planLastVersion, release, runStormSteps, thenMs } from './stories.js'
 import { Storm } from './storm.js'
 import { minuteMs, stateOf, type World } from './world.js'
-
-/** Returns the plan of the last version, as its author saw it at the first peer. */
-function planLastVersion(
-  world: World,
-  status = world.status(world.peers[0]!),
-  groups: readonly AvailabilityGroup[] = [],
-  change = (last: Descriptor) => last
-) {
-  const known = world.log.map(each => each.descriptor)
-  const nowMs = world.simulation.wallMs()
-  return predictUpgrade(
-    { descriptor: change(known.at(-1)!), manifests: [] },
-    { known, groups, status, nowMs, hasCode: () => false, decide: () => Promise.reject(new Error('no sandbox')) }
-  )
-}
 
 describe('damaged code that no other peer has', () => {
   const damage: StormStep = { does: 'trouble', trouble: 'damagedCode', at: 1 }

@@ -15,7 +15,7 @@ import {
 import type { PeerStatus } from '@instar/node/control'
 import { evaluate } from '@instar/scheduler'
 import { listPlanBundles } from '../../packages/core/src/hosting/goal.js'
-import { certifiedAdmission } from '../../packages/core/test/claims.js'
+import { certifiedAdmission, strangerAdmission } from '../../packages/core/test/claims.js'
 import { Simulation, SimulatedPeer, type SimulationOptions } from '../../packages/core/test/simulation.js'
 import { buildPeerStatus, type StatusSources } from '../../packages/node/src/operator/status/status.js'
 import type { AuthorSources, StepFile } from './sources.js'
@@ -40,7 +40,8 @@ export interface ReleaseCode {
   readonly converts?: readonly number[]
   /** Identifies the code of its transform, which a later release can reuse. */
   readonly transformHash?: string
-  readonly flaw?: (typeof codeDefects)[number] | undefined
+  /** Only stories use `transform`, with which the conversion of the state fails in the rehearsal. */
+  readonly flaw?: (typeof codeDefects)[number] | 'transform' | undefined
   /** The index of the only peer at which the defect appears. By default, it appears at all peers. */
   readonly flawAt?: number | undefined
 }
@@ -71,8 +72,12 @@ export class SimulatedMachine {
   poisonedBy = 0
   /** Whether the peer has had calls since it started, and so has a sample of reads for a replay. */
   hasSample = false
-  /** Whether the most recent rehearsal detects the defect `route`. */
-  catches = false
+  /** The defect that the most recent rehearsal detects. */
+  detected: ReleaseCode['flaw']
+  /** The labels with which the peer starts. */
+  labels: Readonly<Record<string, string>> = {}
+  /** Whether the authors have revoked the peer, or declared it gone. */
+  isExcluded = false
   /** The count of calls to the running code, with the version, epoch and round to which it belongs. */
   calls = { version: 0, epoch: 0, round: 0, count: 0 }
 }
@@ -139,6 +144,7 @@ export class World {
         instar: disk.instar ?? '0.5.0',
         programs: platform,
         holdMs: 30_000,
+        labels: this.machines[index]!.labels,
         ...(index % 4 < 3 && { updates: platform })
       }),
       evaluate: ({ schedule, inputs }) => evaluate(schedule.strategy, inputs, toLocalTime),
@@ -150,9 +156,9 @@ export class World {
 
   /** Adds a machine whose peer has never started. */
   addPeer(): SimulatedPeer {
+    this.machines.push(new SimulatedMachine())
     const peer = new SimulatedPeer(this.simulation, this.peers.length)
     this.simulation.peers.push(peer)
-    this.machines.push(new SimulatedMachine())
     this.#wire(peer)
     return peer
   }
@@ -184,6 +190,13 @@ export class World {
     Object.assign(this.machineOf(peer), { trouble: 'damagedCode', damagedBundle: bundle })
     peer.disk.bundles.delete(bundle)
     peer.input({ fact: 'bundleLost', bundle })
+  }
+
+  /** Ends the admission of a peer at all other peers, as `instar member revoke` and `instar member gone` do. */
+  exclude(peer: SimulatedPeer): void {
+    this.machineOf(peer).isExcluded = true
+    const admissions = new Map([[peer.id, strangerAdmission]])
+    for (const other of this.peers) if (other !== peer) other.input({ fact: 'admissions', admissions })
   }
 
   areConnected(a: SimulatedPeer, b: SimulatedPeer): boolean {
@@ -248,8 +261,10 @@ export class World {
   #wire(peer: SimulatedPeer): void {
     const [input, act, boot] = [peer.input.bind(peer), peer.act.bind(peer), peer.boot.bind(peer)]
     const isCutOff = (id: string) => this.peers.some(each => each.id === id && !this.areConnected(peer, each))
+    const isExcluded = (id: string) => this.peers.some(each => each.id === id && this.machineOf(each).isExcluded)
     peer.input = fact => {
       if (!peer.isUp || (fact.fact === 'synced' && isCutOff(fact.peer))) return
+      if (fact.fact === 'announcement' && isExcluded(fact.announcement.peer)) return
       // An announcement of an unreachable peer must be a stored one, so it arrives with that peer marked as silent.
       const isStored = fact.fact === 'announcement' && isCutOff(fact.announcement.peer)
       const heard = isStored ? { ...fact, silentMs: 0 } : this.#measured(peer, fact)
@@ -264,8 +279,9 @@ export class World {
         const { plan: running = effect.plan } = peer.state.host
         this.#rehearsed.set(peer, [effect.plan, running].flatMap(listPlanBundles))
         const machine = this.machineOf(peer)
-        const isNew = this.flawOf(peer, effect.plan) === 'route' && this.flawOf(peer, running) !== 'route'
-        machine.catches = effect.replays === true && machine.hasSample && isNew
+        const flaw = this.flawOf(peer, effect.plan)
+        const isReplayed = effect.replays === true && machine.hasSample && this.flawOf(peer, running) !== flaw
+        machine.detected = isReplayed || flaw === 'transform' ? flaw : undefined
       }
       // Delay repeated probes. A waiting peer repeats its probe every few seconds, which would take most of the storm's run time.
       const isRepeated =
@@ -291,7 +307,7 @@ export class World {
   #measured(peer: SimulatedPeer, fact: CoreEvent): CoreEvent {
     if (fact.fact !== 'done') return fact
     const { outcome } = fact
-    const { trouble, damagedBundle } = this.machineOf(peer)
+    const { trouble, damagedBundle, detected } = this.machineOf(peer)
     if (outcome.of !== 'rehearse' && outcome.of !== 'rehearseState') return fact
     if (
       damagedBundle !== undefined &&
@@ -312,6 +328,10 @@ export class World {
           cause: createFailureReason('machine', 'no space for the copy')
         }
       }
+    if (detected === 'transform') {
+      const cause = createFailureReason('transform', 'it stumbles over 13')
+      return { ...fact, outcome: { of: outcome.of, ok: false, transient: false, cause } }
+    }
     if (trouble !== 'slowMigration' || !outcome.ok) return fact
     return { ...fact, outcome: { ...outcome, rehearsed: { ...outcome.rehearsed, pauseMs: 5 * minuteMs } } }
   }
@@ -331,7 +351,8 @@ export class World {
         const { flaw, flawAt = index } = this.codes.get(program?.files['any'] ?? bundle)!
         return flaw === 'load' && flawAt === index ? 'it throws' : undefined
       },
-      untested: peer => (this.machineOf(peer).catches ? { replay: { reads: 1, findings: [rareRead] } } : undefined),
+      untested: peer =>
+        this.machineOf(peer).detected === 'route' ? { replay: { reads: 1, findings: [rareRead] } } : undefined,
       switch: (plan, _, peer) => this.#start(peer, plan)
     }
   }
