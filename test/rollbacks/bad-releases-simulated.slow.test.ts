@@ -1,5 +1,5 @@
 // These tests run the real core and the default schedule on ten peers, in simulated time. They check the rules of docs/concepts/health.md.
-// `bad-releases.ts` repeats the most important cases with real peers.
+// The tests that use `bad-releases.ts` repeat the most important cases with real peers.
 import { findMonitoredVersion, type PeerState } from '@instar/core'
 import { type ClassUpgrade, createFailureReason, type Phase, reportsFailure, toLocalTime } from '@instar/formats'
 import { evaluate } from '@instar/scheduler'

@@ -1,10 +1,26 @@
+import type { LocalPeer } from '@instar/cli/testing'
 import { expect, test } from 'vitest'
-import { quickReleaseOptions } from '../fixtures/releases.js'
-import { send, start } from './untested.js'
+import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
+
+/** Returns the source of a program whose health check always passes, and that responds to all other requests with this status. */
+const serverSource = (status: number): string => `
+import { createServer } from 'node:http'
+createServer(({ url }, response) => response.writeHead(url === '/ready' ? 200 : ${status}).end())
+  .listen(Number(process.argv[2]), '127.0.0.1')`
+
+/** Sends requests, each of which must get this status. */
+async function send(peer: LocalPeer, count: number, status: number): Promise<void> {
+  for (let i = 0; i < count; i++) expect((await fetch(new URL('/', peer.httpUrl))).status).toBe(status)
+}
 
 test('an idle peer commits, says so, and reports the errors of later calls', { timeout: 120_000 }, async () => {
-  const { author, peers } = await start(1)
-  const [peer] = peers
+  const author = await AuthorWorkspace.with({
+    'good/main.mjs': serverSource(200),
+    'fails/main.mjs': serverSource(500),
+    'fixed/main.mjs': serverSource(204)
+  })
+  const [peer] = await author.start('--program good --ready /ready -- {node} main.mjs {port}', 1)
+  await peer.until('serves', ({ served }) => served !== undefined)
   const released = await author.succeed(`release fails ${quickReleaseOptions}`)
   expect(released).toContain('1 of 1 live peers. No call has tested it yet')
   expect(released).toMatch(/Not tested: \S+ replayed nothing, because no recent read was sampled since the last start/)

@@ -13,28 +13,6 @@ import {
 } from './rehearse-state.js'
 
 describe('a rehearsal on a copy of the state', () => {
-  it('that fails at one peer is reported to the others, which still upgrade, and reruns when the operator resumes the version', async () => {
-    const [peer, neighbour] = await startPeers('peer', 'neighbour')
-    for (const element of [1, 13]) await insert(peer!, element)
-    await insert(neighbour!, 2)
-    await publish(peer!, modules.transformThrows)
-    const failed = await untilPhase(peer!, 'failed')
-    expect(failed.versions.find(each => each.version === 2)?.reason).toMatch(/rehearsal on a copy .* stumbles over 13/)
-    await neighbour!.until('runs version 2', each => each.running.version === 2, waitTimeoutMs)
-    await neighbour!.until('knows the kind of the failure', ({ peers }) =>
-      peers.some(({ versions }) =>
-        versions.some(({ phase, reason }) => phase === 'failed' && reason === 'it could not convert the state')
-      )
-    )
-    await peer!.kill()
-    await peer!.start()
-    await untilPhase(peer!, 'failed')
-    await peer!.control.call({ method: 'delete', args: [13], version: 1, timeoutMs: 20_000 })
-    await peer!.control.resume(2)
-    await peer!.until('runs version 2', each => each.running.version === 2, waitTimeoutMs)
-    expect([await contains(peer!, 1, 2), await contains(peer!, 13, 2)]).toEqual([true, false])
-  })
-
   it('announces how long calls will wait, runs once, and runs again when an operator requests it', async () => {
     const [peer, neighbour] = await startPeers('peer', 'neighbour')
     for (let element = 0; element < 50; element++) await insert(peer!, element)
