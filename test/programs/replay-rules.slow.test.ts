@@ -1,6 +1,6 @@
 // Samples real requests, and replays them at two real servers. Only the time limits are shorter than in a peer.
 
-import { isBlockingFinding } from '@instar/formats'
+import { describeFinding, type Finding, isBlockingFinding } from '@instar/formats'
 import { once } from 'node:events'
 import { createServer, type IncomingHttpHeaders } from 'node:http'
 import { connect, type AddressInfo } from 'node:net'
@@ -69,12 +69,12 @@ interface Variant {
   readonly later?: Site
 }
 
-/** Replays each path of the old site at a site with these changes. A caught difference ends with "!". */
-async function differences(
+/** Replays each path of the old site at a site with these changes. */
+async function replaySite(
   old: Site,
   changes: Site,
   { passMs = pace.passMs, headers, otherHeaders, later }: Variant = {}
-): Promise<string[]> {
+): Promise<readonly Finding[]> {
   const sample = new RecentReadSampler(() => 0)
   for (const url of Object.keys(old)) add(sample, url, headers)
   if (otherHeaders !== undefined) for (const url of Object.keys(old)) add(sample, url, otherHeaders)
@@ -86,7 +86,12 @@ async function differences(
     async work => work(await serve({ ...old, ...later })),
     pace
   )
-  return confirmed.findings.map(each => `${each.subject} ${each.check}${isBlockingFinding(each) ? '!' : ''}`)
+  return confirmed.findings
+}
+
+/** Returns the route and the check of each finding of a replay. A caught difference ends with "!". */
+async function differences(...replay: Parameters<typeof replaySite>): Promise<string[]> {
+  return (await replaySite(...replay)).map(each => `${each.subject} ${each.check}${isBlockingFinding(each) ? '!' : ''}`)
 }
 
 const long = 'x'.repeat(1000)
@@ -167,6 +172,16 @@ it.for<[title: string, old: Site, changes: Site, ...found: string[]]>([
   ['lost data that looks like a logout', { '/c': account['/c'] }, { '/c': [] }, '/c emptyList!']
 ])('judges %s', async ([, old, changes, ...found]) => {
   expect(await differences(old, changes)).toEqual(found)
+})
+
+it.for<[words: string, old: Site, changes: Site]>([
+  ['/a answers with status 500', three, { '/a': 500 }],
+  ['/ needs a missing script or stylesheet (/a.css)', { '/': styled('a.css'), '/a.css': 'a' }, { '/a.css': 404 }],
+  ['/a answers with 0 bytes instead of 1000', { '/a': long }, { '/a': '' }],
+  ['/a answers with an empty list in the field orders', { '/a': { orders: [1] } }, { '/a': { orders: [] } }],
+  ['/a shows that callers are logged out', account, loggedOut]
+])('says: %s', async ([words, old, changes]) => {
+  expect((await replaySite(old, changes)).map(describeFinding)).toEqual([words])
 })
 
 it('catches a slow route that now hangs, although ten times its time exceed a pass', async () => {

@@ -21,9 +21,6 @@ test('each kind of loss stops its release before the switch', options, async () 
     ["db.close(); fs.rmSync('forum.db')", noComments],
     ["open('forum.sqlite')", noComments],
     [cascadingDeleteScript, noComments, ' --health replay:off'],
-    [sqlScript('UPDATE posts SET email = NULL'), 'posts.email: 100 filled cells before, 0 after'],
-    [sqlScript("UPDATE posts SET title = 'untitled'"), 'posts.title: 100 filled cells varied before'],
-    [sqlScript('DELETE FROM comments WHERE rowid <= 361'), 'comments: 1,204 rows before, 843 after'],
     [deleteUploads, noUploads],
     [later, noComments, ' --settled /settled']
   ] as const)

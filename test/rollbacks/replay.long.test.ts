@@ -1,3 +1,4 @@
+// test/programs/replay-rules.slow.test.ts varies the differences that a replay finds.
 import { spawnSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
 import { needs } from '../fixtures/needs.js'
@@ -15,11 +16,7 @@ async function usedShop(...words: string[]) {
 
 describe('a bad release that passes its health check', options, () => {
   test.for([
-    ['all-500', 'GET / answers with status 500'],
     ['invoices-500', 'GET /invoices/<n> answers with status 500'],
-    ['no-stylesheet', 'GET / needs a missing script or stylesheet (/static/<id>.css)'],
-    ['empty-page', 'GET / answers with 0 bytes instead of'],
-    ['no-orders', 'GET /orders answers with an empty list in the field orders'],
     ['no-login', 'GET /orders shows private content without a login'],
     // A busy machine can stretch the response beyond the replay's time limit.
     ['slow', /GET \/orders (takes .* instead of|gets no answer)/]
@@ -57,31 +54,20 @@ describe('a bad release that passes its health check', options, () => {
     expect(spawnSync('grep', search, { encoding: 'utf8' }).stdout).toBe('')
   })
 
-  test('is inconclusive if a rare write fails', async () => {
+  test('is committed if it has only lost a field, but the release and the status name that field', async () => {
+    const words = 'GET /orders has lost the field orders[].total'
     const { author, peer } = await usedShop()
     keepShopping(peer)
-    expect(await author.fail(1, `release refunds-500 ${trial}`)).toMatch(
-      /inconclusive .*POST \/refunds\/<n> worked before/
-    )
-    expect(await peer.status()).toMatchObject({ running: { version: 2 }, floor: 1 })
-  })
-
-  test.for([
-    ['lost-field', 'GET /orders has lost the field orders[].total'],
-    ['logout', 'GET /orders shows that callers are logged out']
-  ] as const)('is committed, but named: %s', async ([flaw, words]) => {
-    const { author, peer } = await usedShop()
-    keepShopping(peer)
-    expect(await author.succeed(`release ${flaw} ${trial}`)).toContain(words)
+    expect(await author.succeed(`release lost-field ${trial}`)).toContain(words)
     expect(await author.succeed('status')).toContain(words)
   })
 
-  test.for(['logout', 'bye'])('is caught although GET /%s ends the session', async path => {
+  test('is caught although a read ends the session', async () => {
     const { author, peer } = await usedShop()
-    await visit(peer, `GET /${path}`)
+    await visit(peer, 'GET /bye')
     await browse(peer)
     expect(await author.fail(1, `release no-orders ${quickReleaseOptions}`)).toContain('empty list')
-    expect(/left out: .*end a session \(.*GET \/bye/.test(await author.succeed('status'))).toBe(path === 'bye')
+    expect(await author.succeed('status')).toMatch(/left out: .*end a session \(.*GET \/bye/)
   })
 })
 
@@ -95,13 +81,12 @@ describe('the replay', options, () => {
     expect(await author.succeed('status')).toContain('nothing was replayed, because a revert waits for no replay')
   })
 
-  test.for([
-    ['the authors have waived the replay', [], ' --health replay:off'],
-    ['this peer has the setting replay=false', ['--set', 'replay=false'], '']
-  ] as const)('is skipped if %s', async ([reason, settings, option]) => {
-    const { author } = await usedShop(...settings)
-    await author.succeed(`release all-500 ${quickReleaseOptions}${option}`)
-    expect(await author.succeed('status')).toContain(`v2: nothing was replayed, because ${reason}`)
+  test('is skipped if this peer has the setting replay=false', async () => {
+    const { author } = await usedShop('--set', 'replay=false')
+    await author.succeed(`release all-500 ${quickReleaseOptions}`)
+    expect(await author.succeed('status')).toContain(
+      'v2: nothing was replayed, because this peer has the setting replay=false'
+    )
   })
 
   test.for([

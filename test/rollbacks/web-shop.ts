@@ -11,12 +11,9 @@ const releaseVariants = [
   'all-500',
   'invoices-500',
   'refunds-500',
-  'no-stylesheet',
-  'empty-page',
   'no-orders',
   'slow',
   'lost-field',
-  'logout',
   'no-login',
   'lock-out'
 ]
