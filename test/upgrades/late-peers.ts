@@ -1,4 +1,4 @@
-// The set-up and the steps that the tests of late and new peers share.
+// The set-up and the steps that the tests of late peers share.
 
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -9,15 +9,13 @@ import type { LocalPeer } from '@instar/cli/testing'
 export const timing = { introduceGraceMs: 1_000, lostAfterMs: 1500, lookEveryMs: 500 }
 export const deadlineMs = 60_000
 
-export async function readJournalRecords(peer: LocalPeer, ...types: readonly string[]) {
-  const journal = decodeJournal(await readFile(join(peer.dataDirectory, 'journal')))
-  return journal.outcome === 'damaged' ? [] : journal.records.filter(({ type }) => types.includes(type))
-}
-
 /** Reads from a peer's journal which versions the peer has run, beginning with the version at which it joined. */
 export async function readVersionsRun(peer: LocalPeer): Promise<number[]> {
-  const records = await readJournalRecords(peer, 'joined', 'running')
-  return records.map(({ body }) => (body as { version: number }).version)
+  const journal = decodeJournal(await readFile(join(peer.dataDirectory, 'journal')))
+  const records = journal.outcome === 'damaged' ? [] : journal.records
+  return records
+    .filter(({ type }) => type === 'joined' || type === 'running')
+    .map(({ body }) => (body as { version: number }).version)
 }
 
 export const untilCommitted = (peer: LocalPeer, version: number) =>
