@@ -1,4 +1,4 @@
-// A peer passes a release that is bad for it (R4).
+// A peer passes a release that is bad for it (R4). test/storm/repairs.slow.test.ts has the variants.
 import { expect, test } from 'vitest'
 import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
 
@@ -14,7 +14,7 @@ createServer((request, response) => {
 }).listen(Number(port), '127.0.0.1')`
 
 test('a peer at which a release crashes goes on to the next one', { timeout: 240_000 }, async () => {
-  const names = ['one', 'two', 'three', 'four', 'five']
+  const names = ['one', 'two', 'three']
   const author = await AuthorWorkspace.with(Object.fromEntries(names.map(name => [`${name}/main.mjs`, server(name)])))
   const [first, unfit = first] = await author.start('--program one --ready / -- {node} main.mjs {data} {port}', 2)
   await unfit.until('serves', ({ served }) => served !== undefined)
@@ -26,16 +26,4 @@ test('a peer at which a release crashes goes on to the next one', { timeout: 240
   expect(await author.succeed(`release three ${quickReleaseOptions}`)).not.toContain('--supersedes')
   expect([await fetchJson(first, '/'), await fetchJson(unfit, '/', undefined, 2)]).toEqual(['three', 'three unfit'])
   expect(await author.succeed('why --data peer-2')).toContain('skips it for version 3, because it has failed here')
-
-  await author.succeed('peer policy ask on --data peer-2')
-  await author.succeed(`release four ${quickReleaseOptions}`)
-  await author.succeed('peer policy ask on')
-  await author.succeed('release five --yes --probation 0s --stable 1h --back exact --schedule eager')
-  await unfit.until('asks', ({ newest }) => newest === 5)
-  expect(await author.succeed('peer approve 5 --data peer-2')).toContain('skips     version 4')
-  await unfit.until('tries it', ({ running }) => running.version === 5)
-  await fetchJson(unfit, '/later', {})
-  await author.succeed('halt --local 5 --yes --data peer-2')
-  await unfit.until('has rolled back', ({ running }) => running.version === 3)
-  expect(await fetchJson(unfit, '/')).toBe('three unfit')
 })

@@ -1,7 +1,8 @@
-// Stories of classes that only add to their contract.
+// Stories of classes that only add to their contract, and of the releases that follow a twin.
 import { expect, it } from 'vitest'
 import type { ReleaseChange } from './author.js'
-import { release, runStormSteps, thenMs } from './stories.js'
+import { buildContract, className, toBuiltClass } from './sources.js'
+import { planLastVersion, release, runStormSteps, thenMs } from './stories.js'
 
 const extension = { extends: true }
 const twin = { migrates: true, hasExtra: true }
@@ -46,4 +47,25 @@ it('lets a newcomer serve the old contract from a bundle that it has never run',
 it('refuses an extension that is not for the stable channel', async () => {
   const { author, first } = await runStormSteps(['stable', 'beta'], [], false)
   expect(await author.release(first, { ...extension, channel: 'beta' })).toContain('add stable to --channel')
+})
+
+it.for([
+  ['patch', 'a twin serves them with code of version 2', [1, 3]],
+  ['transform', 'This transform retires that version', [2, 3]]
+] as const)('tells the author how a %s affects the callers of an older twin', async ([kind, words, servesAfter]) => {
+  const { world, draft } = await runStormSteps(1, [release(twin)], false)
+  const { format } = world.sourcesAt(2)
+  const patch = toBuiltClass('f'.repeat(64), format)
+  const upgrade = {
+    kind: 'upgrade',
+    oldClass: className,
+    oldContract: buildContract(format),
+    transform: 'whole',
+    compatible: true
+  } as const
+  const module = kind === 'patch' ? patch : { ...patch, facts: { ...patch.facts, ...upgrade } }
+  const { descriptor, hints } = await draft({}, [{ entry: kind, readModule: async () => module }])
+  const { peers, warnings = [] } = await planLastVersion(world, undefined, [], () => descriptor)
+  expect([...hints, ...warnings].join()).toContain(words)
+  expect(peers).toMatchObject([{ servesAfter }])
 })

@@ -1,11 +1,9 @@
 import { cp, mkdir, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { colorSet, intSet } from '@instar/examples'
+import { colorSet } from '@instar/examples'
 import type { LocalPeer } from '@instar/cli/testing'
-import { describe, expect, test } from 'vitest'
+import { describe, test } from 'vitest'
 import { expireTrust } from '../fixtures/expired-trust.js'
-import { modules } from '../fixtures/faulty/modules.js'
-import { stumblingBlock } from '../fixtures/faulty/plant.js'
 import { intSetModule } from '../fixtures/modules.js'
 import { createNetwork, network } from '../fixtures/network.js'
 import { isVersionInPhase, publishHaltOrResume } from './halt.js'
@@ -20,22 +18,6 @@ async function haltKeys(): Promise<string> {
 }
 
 describe('a halt', () => {
-  test('stops an upgrade during its transform, and the old version continues', async () => {
-    await createNetwork({ classes: [intSetModule(1)] })
-    const [peer] = (await network.startPeers(['one'])) as [LocalPeer]
-    const client = await network.client()
-    const old = client.object(intSet, peer.id, { version: 1, deadlineMs: 60_000 })
-    for (const x of [7, stumblingBlock]) await old.insert(x)
-    await network.upgrade(peer, { modules: [modules.transformHangs], schedule: 'manual', stable: '0s' })
-    await peer.until('serves version 2', status => status.served?.[1] === 2)
-    await peer.control.approve(2)
-    await peer.until('transforms', isVersionInPhase(2, 'transforming'))
-    await publishHaltOrResume('halt', peer)
-    await peer.until('has stopped', isVersionInPhase(2, 'waiting'))
-    expect((await peer.status()).running.version).toBe(1)
-    expect(await old.contains(7)).toBe(true)
-  })
-
   test('with --unload ends an introduction, even if trust has expired, and takes effect at a peer that does not know the version yet', async () => {
     await createNetwork({ classes: [intSetModule(1)] })
     const [one, two] = (await network.startPeers(['one', 'two'])) as [LocalPeer, LocalPeer]

@@ -196,23 +196,3 @@ describe('no acknowledged command is lost', () => {
     await fc.assert(fc.asyncProperty(chains, expectNothingLost), { numRuns: propertyRuns(1, 20), endOnFailure: true })
   })
 })
-
-test('an author learns how an upgrade affects an older twin', { timeout: 120_000 }, () =>
-  withChain(async chain => {
-    for (const step of [{ publish: 'twin' }, 'upgrade', 'commit'] as const) await chain.take(step)
-    const instar = async (...words: string[]) =>
-      JSON.parse((await runInstar([...words, '--data', chain.peer.dataDirectory, '--json'])).out) as unknown
-    for (const [kind, format, hint, servesAfter] of [
-      ['patch', 2, 'a twin serves them with code of version 2', [1, 3]],
-      ['transform', 3, 'This transform retires that version', [2, 3]]
-    ] as const) {
-      const call = `upgradeOf('${kind}', { contract: 2, format: 2 }, { contract: 2, format: ${format} })`
-      const module = await writeModule(chain.folder, kind, call)
-      const out = join(chain.folder, kind)
-      const built = await instar('upgrade', 'build', module, '--title', kind, '--out', out, '--no-check')
-      const shown = await instar('proposal', 'show', join(out, 'proposal.json'))
-      expect(JSON.stringify([built, shown])).toContain(hint)
-      expect(shown).toMatchObject({ plan: { peers: [{ servesAfter }] } })
-    }
-  })
-)
