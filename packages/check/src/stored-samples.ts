@@ -9,11 +9,17 @@ import {
   type ByteKey
 } from '@instar/simulator-runtime/internal'
 import { TestBrowser } from '@instar/simulator-runtime/testing'
-import { generateCallPools } from './arguments/call-pools.js'
+import { generateCallPools, type VersionCallPool } from './arguments/call-pools.js'
 import type { CallsSpecification } from './calls-specification.js'
 import { decodeJsonValue } from './reference/memory-state.js'
 import { hasFailed, resultOf, ReferenceObject } from './reference/reference-object.js'
-import { classOfRevision, prepareVersionsUnderTest } from './versions.js'
+import {
+  classOfRevision,
+  classOfVersion,
+  prepareVersionsUnderTest,
+  revisionOfVersion,
+  type VersionsUnderTest
+} from './versions.js'
 
 /** What a class has stored during some sample calls. */
 export interface StoredSamples {
@@ -49,18 +55,41 @@ export async function sampleStoredData(
     const { names, rest } = splitSublevelKey(bytes)
     return { sublevel: names[0], key: byteKeyToBuffer(rest).toString(), value: decodeJsonValue(value) }
   }
-  return (await sampleStoredEntries(classes, calls)).map(({ entries, failed }) => ({
+  const commands = generateCommands(prepareVersionsUnderTest([classes[0]], [calls]), 1)
+  return (await sampleStoredEntries(classes, commands, calls)).map(({ entries, failed }) => ({
     entries: entries.map(decode),
     failed
   }))
 }
 
-/** Like {@link sampleStoredData}, but does not decode the entries. */
-export async function sampleStoredEntries(
-  classes: readonly [ClassDefinition, ...ClassDefinition[]],
-  calls?: CallsSpecification
+/** Returns the entries that one checked version stores in sample calls. The calls obey the specifications of the check. */
+export async function sampleEntriesOfVersion(
+  lineage: VersionsUnderTest,
+  version: number
+): Promise<SampledEntries['entries']> {
+  const calls = lineage.calls.get(revisionOfVersion(lineage, version))
+  try {
+    const [sample] = await sampleStoredEntries(
+      [classOfVersion(lineage, version)],
+      generateCommands(lineage, version),
+      calls
+    )
+    return sample?.entries ?? []
+  } catch {
+    // Only the caller of the check can generate the arguments of this class, so there is no sample.
+    return []
+  }
+}
+
+function generateCommands(lineage: VersionsUnderTest, version: number): VersionCallPool['commands'] {
+  return generateCallPools(lineage, {}, seed)[version - 1]?.commands ?? []
+}
+
+async function sampleStoredEntries(
+  classes: readonly ClassDefinition[],
+  commands: VersionCallPool['commands'],
+  calls: CallsSpecification | undefined
 ): Promise<SampledEntries[]> {
-  const commands = generateCallPools(prepareVersionsUnderTest([classes[0]], [calls]), {}, seed)[0]?.commands ?? []
   const samples: SampledEntries[] = []
   for (const definition of classes) {
     const stored = new Map<string, SampledEntries['entries'][number]>()

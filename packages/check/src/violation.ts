@@ -8,7 +8,7 @@
  * - `identity`: an event such as the upgrade changed a response (R10)
  * - `shadow`: a shadow method, such as `$post`, returned calls that do not have the same effect as the method itself
  * - `simulation`: a simulation object failed, so the peer stopped serving its version
- * - `transform`: a transform gives different results when it is repeated or interrupted
+ * - `transform`: a transform gives different results when it is repeated or interrupted, or a twin's `map` ignores stored data
  * - `converter`: `up` or `down` of a derived upgrade throws, gives an invalid value, or does not restore an old value
  * - `erasure`: an old client reads a record and writes it back, which erases a field that only the new version has
  * - `leftover`: a rollback leaves data of the new class behind, at which a second upgrade would stop

@@ -3,12 +3,12 @@
 import { LazyStateEntry, type ByteKey } from '@instar/simulator-runtime/internal'
 import { formatValueShort } from '../plain-values.js'
 import { formatEntryKey, type StoredEntries } from '../reference/memory-state.js'
-import { sampleStoredEntries } from '../stored-samples.js'
-import { classOfVersion, revisionOfVersion, type VersionsUnderTest } from '../versions.js'
+import { sampleEntriesOfVersion } from '../stored-samples.js'
+import type { VersionsUnderTest } from '../versions.js'
 import { createViolationError } from '../violation.js'
 
 const namesMax = 20
-const sampledKeys = new WeakMap<object, Promise<readonly ByteKey[]>>()
+const samples = new WeakMap<object, ReturnType<typeof sampleEntriesOfVersion>>()
 
 /**
  * Throws if the upgrade to `version` would stop at an entry of an old state. The message also names the data of other sample calls, so that
@@ -29,9 +29,9 @@ export async function assertDataCovered(
   const toName = (key: ByteKey): string | undefined => findName(new LazyStateEntry(key, Buffer.of()))
   const first = [...entries.keys()].find(key => toName(key) !== undefined)
   if (first === undefined) return
-  const sampling = sampledKeys.get(upgrade) ?? sampleKeys(lineage, version - 1)
-  sampledKeys.set(upgrade, sampling)
-  const sampled = (await sampling).flatMap(key => toName(key) ?? [])
+  const sampling = samples.get(upgrade) ?? sampleEntriesOfVersion(lineage, version - 1)
+  samples.set(upgrade, sampling)
+  const sampled = (await sampling).flatMap(([key]) => toName(key) ?? [])
   const names = [...new Set([...entries.keys()].flatMap(key => toName(key) ?? []).concat(sampled))].sort()
   const quoted = names.slice(0, namesMax).map(name => `'${name}'`)
   const list = [...quoted, ...(names.length > namesMax ? ['…'] : [])].join(', ')
@@ -50,15 +50,4 @@ export async function assertDataCovered(
         `If they keep their form, write unchanged: [${list}]. To delete them, use \`drops\`. A * in a name stands for any text.`
     }
   )
-}
-
-async function sampleKeys(lineage: VersionsUnderTest, version: number): Promise<readonly ByteKey[]> {
-  const calls = lineage.calls.get(revisionOfVersion(lineage, version))
-  try {
-    const [sample] = await sampleStoredEntries([classOfVersion(lineage, version)], calls)
-    return sample?.entries.map(([key]) => key) ?? []
-  } catch {
-    // The arguments of this class come from a specification. The message then names only the data of the history.
-    return []
-  }
 }

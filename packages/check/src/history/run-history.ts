@@ -55,6 +55,7 @@ import {
   RollbackCompatibilityChecker
 } from './stored-state.js'
 import { isCausedByChangedUniqueIndex } from './unique-indexes.js'
+import { assertDataMapped } from './unmapped-data.js'
 
 interface HistoryRun {
   readonly lineage: VersionsUnderTest
@@ -243,6 +244,7 @@ class HistoryRunner {
     const { current, reached } = this.#lifecycle
     const entries = await this.#real.stored.loadEntries('object')
     await assertDataCovered(this.#run.reference, current + 1, entries, reached > current)
+    await assertDataMapped(this.#run.reference, current + 1)
   }
 
   /** Whether the rollback of the running patch or extension must fit some entry to the old collections. */

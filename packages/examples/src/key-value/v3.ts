@@ -211,6 +211,7 @@ class PastTypedKeyValue extends TypedKeyValue {
 export default defineUpgrade({
   from: v2Upgrade.to,
   to: defineClass(causalKeyValue, CausalKeyValue),
+  drops: ['expiry'],
   twin: {
     map: async ({ sublevel: [name], key, value }, { newState }) => {
       // Skip the old index of expiry times. The code below creates the new index from the entries themselves.
