@@ -236,6 +236,8 @@ export function defineUpgrade<
   const { to, twin } = init
   if (to.program !== undefined && init.verify !== undefined)
     throw new TypeError("`verify` cannot read a program's files: check them in its migration, and exit with an error")
+  if (twin !== undefined && init.verify !== undefined)
+    throw new TypeError('peers do not run the `verify` of a twin: remove it, and throw in `map` instead')
   const oldClass: Partial<ClassDefinition> = 'instar' in init.from ? init.from : {}
   assertCompatibleOptions(init, oldClass)
   assertValidLosses(init.loses)

@@ -78,6 +78,11 @@ describe('the types of a twin', () => {
     defineUpgrade({ from, to, twin: { map, future: { implementation, disallow: { throw: 'no' } }, past: PastShelf } })
   })
 
+  it('refuse `verify`, which no peer would run', () => {
+    const twin = { map, future: FutureRack, past: PastShelf }
+    expect(() => defineUpgrade({ from: old, to, twin, verify: () => undefined })).toThrow('throw in `map` instead')
+  })
+
   it('refuse a command without a shadow, on either side', () => {
     class Forgets extends Rack {
       $put() {
