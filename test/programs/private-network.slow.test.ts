@@ -34,8 +34,11 @@ test(
       'resolv.conf': '',
       'private.ts': moduleWith(`privateNetwork: true, volumes: { db: { kind: 'postgresql' } },
         endpoints: { port: { kind: 'http', port: 80 }, sync: { kind: 'direct', port: 81 }, dns: { kind: 'udp', port: 82 }, mail: { kind: 'tcp', port: 25 } }`),
-      'open.ts': moduleWith(
+      'forgets.ts': moduleWith(
         `endpoints: { port: { kind: 'http' }, sync: { kind: 'direct' }, dns: { kind: 'udp' }, mail: { kind: 'tcp' } }`
+      ),
+      'open.ts': moduleWith(
+        `privateNetwork: false, endpoints: { port: { kind: 'http' }, sync: { kind: 'direct' }, dns: { kind: 'udp' }, mail: { kind: 'tcp' } }`
       )
     })
     const lab = await createLab()
@@ -87,6 +90,7 @@ test(
     await peer.kill()
     await expect.poll(() => on(stranger, `tcp('${machine.ip}', 8081)`), patience).toBe('closed')
     await startAsOrdinaryUser(peer, options)
+    expect(await author.fail(2, 'release forgets.ts --dry-run')).toContain('add privateNetwork: false')
     await author.succeed(`release open.ts ${quickReleaseOptions} --back none --irreversible`)
     await expect
       .poll(async () => (await peer.status()).warnings?.join(), patience)

@@ -1,8 +1,8 @@
-// A subclass inherits the methods of a class, but not the options of its `defineClass`. A trial does not notice that a page or a hook has
-// gone. So a release must repeat each of these options, or turn it off by name.
+// A subclass inherits the methods of a class, but not the options of its `defineClass`. The module of a program inherits nothing either. A
+// trial does not notice that a page, a hook or a protection has gone. So a release must repeat each of these options, or turn it off by name.
 
 import type { ModuleMetadata } from '@instar/bundler'
-import { InstarError, sourceVersionOf } from '@instar/formats'
+import { classesAtVersion, InstarError, sourceVersionOf, type Program } from '@instar/formats'
 import type { ReleaseDraft } from './draft-upgrade.js'
 import { maybeLoadPublishedClass, type BuiltClass, type PlannerContext } from './inputs.js'
 
@@ -29,6 +29,7 @@ const guardedOptions: readonly GuardedOption[] = [
     keep: ({ options }) => `[<contract of ${options?.['calls']}>]`,
     off: '[]'
   },
+  { name: 'initialize', effect: 'new peers start with an empty state', keep: () => '<the function>', off: 'false' },
   {
     name: 'onMembersChanged',
     effect: 'no method runs when the members change',
@@ -36,6 +37,17 @@ const guardedOptions: readonly GuardedOption[] = [
     off: 'false'
   }
 ]
+
+/** What happens at a peer whose program lacks each setting. `assertMigrationsOptionNotOmitted` guards the folder of steps. */
+const guardedSettings = {
+  privateNetwork: 'every port that the program opens is reachable past the peer',
+  onUpgrade: 'the program starts on data that this command has not converted',
+  afterRestore: 'the program starts on restored data that this command has not prepared',
+  settled: 'the next upgrade interrupts work in progress',
+  caughtUp: 'the next member goes down before this one has caught up'
+} satisfies Partial<Record<keyof Program, string>>
+
+type DroppedOption = Omit<GuardedOption, 'keep'> & { readonly code: string }
 
 /**
  * Refuses a release whose class lacks an option of the class that it replaces, unless the new class turns that option off by name. A repair
@@ -50,29 +62,45 @@ export async function assertNoDroppedOptions(
   const earlier = new Set(log.slice(0, -1).flatMap(each => each.descriptor.classes.map(({ bundle }) => bundle)))
   for (const [i, upgrade] of descriptor.classes.entries()) {
     const from = sourceVersionOf(upgrade, descriptor.version)
+    if (upgrade.oldClass === undefined || descriptor.supersedes.includes(from)) continue
+    const module = modules[i] as BuiltClass
     // The folder of a program inherits a published module, to which the author cannot add an option.
     const isInherited = upgrade.program !== undefined && earlier.has(upgrade.bundle)
-    if (upgrade.oldClass === undefined || isInherited || descriptor.supersedes.includes(from)) continue
-    const before = await maybeLoadPublishedClass({ published }, upgrade.oldClass, from)
-    if (before !== undefined) assertOptionsKept(modules[i] as BuiltClass, before.facts, from)
+    const before = isInherited ? undefined : await maybeLoadPublishedClass({ published }, upgrade.oldClass, from)
+    const dropped = [
+      ...(before === undefined ? [] : listDroppedOptions(module.facts, before.facts)),
+      ...listDroppedSettings(module.facts, classesAtVersion(log, from).get(upgrade.oldClass)?.program)
+    ]
+    if (dropped.length > 0) throw createRefusal(module, dropped, `${upgrade.oldClass} has in version ${from}`)
   }
 }
 
-function assertOptionsKept({ facts, source }: BuiltClass, before: ModuleMetadata, from: number): void {
-  const dropped = guardedOptions.filter(
-    ({ name }) =>
-      before.options?.[name] !== undefined && facts.options?.[name] === undefined && !facts.turnedOff?.includes(name)
-  )
-  if (dropped.length === 0) return
+function listDroppedOptions({ options, turnedOff }: ModuleMetadata, before: ModuleMetadata): DroppedOption[] {
+  return guardedOptions
+    .filter(
+      ({ name }) => before.options?.[name] !== undefined && options?.[name] === undefined && !turnedOff?.includes(name)
+    )
+    .map(({ keep, ...option }) => ({ ...option, code: keep(before) }))
+}
+
+/** Only a module has `program`. A folder or an image inherits these settings. */
+function listDroppedSettings({ program, turnedOff }: ModuleMetadata, before: Program | undefined): DroppedOption[] {
+  if (program === undefined || before === undefined) return []
+  return (Object.keys(guardedSettings) as Array<keyof typeof guardedSettings>)
+    .filter(name => Boolean(before[name]) && program[name] === undefined && !turnedOff?.includes(name))
+    .map(name => ({ name, effect: guardedSettings[name], code: JSON.stringify(before[name]), off: 'false' }))
+}
+
+function createRefusal({ facts, source }: BuiltClass, dropped: readonly DroppedOption[], owner: string): InstarError {
   const define = facts.state === 'directory' ? 'defineProgram' : 'defineClass'
   const lines = [
-    `${source} lacks ${dropped.length === 1 ? 'an option' : 'options'} that ${before.newClass} has in version ${from}. Add to its ${define}:`,
-    ...dropped.flatMap(({ name, effect, keep, off }) => [
-      `  ${name}: ${keep(before)}`,
+    `${source} lacks ${dropped.length === 1 ? 'an option' : 'options'} that ${owner}. Add to its ${define}:`,
+    ...dropped.flatMap(({ name, effect, code, off }) => [
+      `  ${name}: ${code}`,
       `    Without it, ${effect}. If you want that, add ${name}: ${off} instead.`
     ])
   ]
-  throw new InstarError('BadInput', lines.join('\n'), { detail: { isListing: true } })
+  return new InstarError('BadInput', lines.join('\n'), { detail: { isListing: true } })
 }
 
 /** Returns the folder of assets as the file that defines the class names it. */

@@ -55,7 +55,8 @@ export interface ClassOptions<Config = unknown, Collections = NoCollections>
    * page of the previous version.
    */
   readonly assets?: string | false
-  readonly initialize?: Initialize<NoInfer<Collections>>
+  /** Writes the state of a new peer. `false` drops the function of the previous version. */
+  readonly initialize?: Initialize<NoInfer<Collections>> | false
   readonly readEntry?: ReadEntry
   /**
    * Allows `ctx.header`, `ctx.setHeader` and `ctx.redirect`. The peer then refuses commands and flows from web pages of other origins, to
@@ -115,10 +116,12 @@ export function defineClass<
       `${contract.name} has \`state: 'directory'\`, but a class cannot keep files of its own: keep its state in ctx.state, or run it as a program (defineProgram)`
     )
   const { config, exampleConfig, calls, simulations, collections, readEntry } = options
-  const initialize = options.initialize as Initialize | undefined
+  const initialize = options.initialize === false ? undefined : (options.initialize as Initialize | undefined)
   const onMembersChanged = options.onMembersChanged === false ? undefined : options.onMembersChanged
   const assets = options.assets === false ? undefined : options.assets
-  const turnedOff = (['assets', 'headers', 'onMembersChanged'] as const).filter(name => options[name] === false)
+  const turnedOff = (['assets', 'headers', 'initialize', 'onMembersChanged'] as const).filter(
+    name => options[name] === false
+  )
   return {
     instar: 'class',
     format: 1,

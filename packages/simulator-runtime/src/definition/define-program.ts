@@ -5,7 +5,7 @@ import type { HttpRoute } from '../contract/route-url.js'
 import { listCallableMethods } from '../contract/topic.js'
 import type { ConfigValues } from './config.js'
 import type { ClassDefinition } from './define-class.js'
-import type { ProgramOptions } from './program-options.js'
+import { optionalCommands, type ActiveProgramOptions, type ProgramOptions } from './program-options.js'
 
 /** The part of a request's context through which a method reaches the running program. */
 export interface ProgramContext {
@@ -25,8 +25,12 @@ export interface Migration {
  */
 export function defineProgram<C extends Contract>(
   contract: C,
-  { calls, ...options }: ProgramOptions
+  { calls, ...given }: ProgramOptions
 ): ClassDefinition<C> {
+  const turnedOff: readonly string[] = optionalCommands.filter(name => given[name] === false)
+  const options = Object.fromEntries(
+    Object.entries(given).filter(([name]) => !turnedOff.includes(name))
+  ) as ActiveProgramOptions
   assertConsistentOptions(contract.name, options)
   const { files, config = [], endpoints = defaultEndpoints(contract) } = options
   if (endpoints !== undefined && !('port' in endpoints) && listCallableMethods(contract).length > 0)
@@ -40,6 +44,7 @@ export function defineProgram<C extends Contract>(
     implementation: createProgramProxyClass(contract),
     directory: {},
     ...(calls !== undefined && { calls }),
+    ...(turnedOff.length > 0 && { turnedOff }),
     program: {
       ...options,
       ...(endpoints && { endpoints }),
@@ -66,7 +71,7 @@ function defaultEndpoints({ methods }: Contract): ProgramOptions['endpoints'] {
   return Object.values(methods).some(each => each.grpc !== undefined) ? { port: { kind: 'grpc' } } : undefined
 }
 
-function assertConsistentOptions(name: string, options: ProgramOptions): void {
+function assertConsistentOptions(name: string, options: ActiveProgramOptions): void {
   const { config = [], rehearse = false, replicated, caughtUp, settled, endpoints = {}, processes = {} } = options
   for (const [placeholder, value = ''] of [
     ...[options, ...Object.values(processes)].flatMap(({ run, ready, env = {} }) => [run, ready, Object.values(env)]),

@@ -9,6 +9,8 @@ import type { DeclaredCall } from '../contract/contract.js'
  * - An endpoint's name in braces: the port of that endpoint.
  * - `{node}`: the peer's own Node.js.
  * - `{NAME}`: the configuration value with that name, which must be listed in `config`.
+ *
+ * A later release must repeat `privateNetwork`, `onUpgrade`, `afterRestore`, `settled` and `caughtUp`, or set them to `false`.
  */
 export interface ProgramOptions {
   /**
@@ -57,14 +59,14 @@ export interface ProgramOptions {
    * A second check of a replicated program, as a path or a command. It must fail until this member has caught up with the data of its
    * cluster. While it fails, the member counts as down, and the next member does not upgrade.
    */
-  readonly caughtUp?: string | readonly string[]
+  readonly caughtUp?: string | readonly string[] | false
   /** How long `ready` and `caughtUp` must keep passing before the member counts as up. Default: 10 seconds for a replicated program. */
   readonly caughtUpMs?: number
   /**
    * A check that fails while the program has work in progress, such as a backup or a background migration. It is an HTTP path or a command.
    * The next release waits until the check passes, unless that release replaces a bad version. A rollback does not wait either.
    */
-  readonly settled?: string | readonly string[]
+  readonly settled?: string | readonly string[] | false
   /**
    * Whether this release may run at the same time as the previous one. A peer then starts the new release before it stops the old one, so
    * callers do not wait. docs/operating/program-data.md lists the conditions. Default: false.
@@ -85,9 +87,9 @@ export interface ProgramOptions {
    * A command that runs at each upgrade, after the migration steps. It also runs before the program first starts with a new data folder.
    * The peer does not track the command's progress, so the command itself must record what it has done.
    */
-  readonly onUpgrade?: readonly string[]
+  readonly onUpgrade?: readonly string[] | false
   /** A command that runs after the data was restored, before the program starts. */
-  readonly afterRestore?: readonly string[]
+  readonly afterRestore?: readonly string[] | false
   /** Environment variables. Their values can contain the same placeholders as a command, such as `{data}`. */
   readonly env?: Readonly<Record<string, string>>
   /** The additional processes of the program, by name. All processes share one snapshot, one trial and one rollback. */
@@ -110,8 +112,17 @@ export interface ProcessOptions
   readonly once?: boolean
 }
 
+/** The commands and checks that `false` turns off. */
+export const optionalCommands = ['onUpgrade', 'afterRestore', 'settled', 'caughtUp'] as const
+type OptionalCommand = (typeof optionalCommands)[number]
+
+/** The options of a program, without the commands that are turned off. */
+export type ActiveProgramOptions = Omit<ProgramOptions, 'calls' | OptionalCommand> & {
+  readonly [Name in OptionalCommand]?: Exclude<ProgramOptions[Name], false | undefined>
+}
+
 /** The options of a program, as the build reads them from a module. `files` is keyed by platform, and the key `any` stands for all platforms. */
-export interface ProgramDefinition extends Omit<ProgramOptions, 'calls'> {
+export interface ProgramDefinition extends ActiveProgramOptions {
   readonly files: Readonly<Record<string, string>>
   readonly config: readonly string[]
 }
