@@ -18,7 +18,7 @@ test('the index links to every page', () => {
 test('the README and the index lead each of four readers to the same tutorial', () => {
   const tutorialsOf = (page: string) =>
     readRepositoryFile(page).match(/(?<=^\| [^|]+ \| \[[^\]]+\]\((?:docs\/)?)start\/[\w-]+/gm)
-  expect(tutorialsOf('README.md')).toEqual(['start/gitea', 'start/board', 'start/libp2p', 'start/first-network'])
+  expect(tutorialsOf('README.md')).toEqual(['start/board', 'start/libp2p', 'start/gitea', 'start/first-network'])
   expect(tutorialsOf('docs/README.md')).toEqual(tutorialsOf('README.md'))
 })
 
