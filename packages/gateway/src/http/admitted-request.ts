@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders } from 'node:http'
 import { toCallerName, toCallerNameSeenByService, type CallError, type Token } from '@instar/formats'
 import type { CallOutcome, Cancellation } from '@instar/rpc'
 import type { MemberConnection } from '../member-connection.js'
-import { findAllowedOrigin } from './access.js'
+import { findAllowedOrigin, hasProxyTokenForForeignPage } from './access.js'
 import { resolveQuotaAccount } from './connection-limiter.js'
 import { isCrossOrigin } from './cross-site-request.js'
 import { selfCheckHeaderValue } from './headers.js'
@@ -70,14 +70,13 @@ export abstract class AdmittedRequest implements Cancellation {
   }
 
   /**
-   * Whether the request is cross-origin and not authorized: a page of another origin has sent it, it has no token, and the operator has not
-   * allowed that origin.
+   * Whether the request is cross-origin and not authorized: a page of another origin has sent it, that page has no token, and the operator
+   * has not allowed that origin.
    */
   get isForeign(): boolean {
-    const { headers } = this.head
-    return (
-      this.token === undefined && isCrossOrigin(headers) && findAllowedOrigin(headers, this.init.settings) === undefined
-    )
+    const [{ headers }, { settings }] = [this.head, this.init]
+    if (this.token !== undefined) return hasProxyTokenForForeignPage(this.head, settings)
+    return isCrossOrigin(headers) && findAllowedOrigin(headers, settings) === undefined
   }
 
   abstract readonly aborted: boolean

@@ -8,6 +8,7 @@ import { addFetchClientHeaders } from './fetch-protocol.js'
 import { toJsonText } from './reply.js'
 import type { Router } from '../rpc/router.js'
 import type { RoutedMethod } from '../access/contract-routes.js'
+import { createForeignPageError } from './access.js'
 import type { AdmittedRequest } from './admitted-request.js'
 import type { DispatcherInit } from './delivery.js'
 import { bodyHeaders, omitHeaders } from './headers.js'
@@ -85,10 +86,7 @@ export function rethrowAsNotExecuted(thrown: unknown): never {
  */
 function rethrowCrossOriginError(thrown: unknown): never {
   if (!(thrown instanceof CallError) || thrown.code !== 'NotAdmitted' || thrown.detail.executed !== 'no') throw thrown
-  throw new HttpRejection(
-    'Forbidden',
-    'The service refuses this request, because a page of another origin has sent it. Send a token, or allow that page with --set http.origins=<origin>.'
-  )
+  throw createForeignPageError()
 }
 
 /** Wraps a call in an envelope with its HTTP verb and headers, sends it to a host with `pass`, and unwraps the result. @throws CallError */

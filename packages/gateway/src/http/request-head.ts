@@ -19,6 +19,8 @@ export interface RequestHead {
   readonly contract?: { readonly fingerprint: string; readonly id: string | undefined } | undefined
   /** The secret of the caller's token. */
   readonly secret: string | undefined
+  /** True if the secret has come in a header, and not in the URL. */
+  readonly isSecretInHeader?: boolean
 }
 
 /**
@@ -44,8 +46,10 @@ export function parseRequestHead(request: Pick<IncomingMessage, 'method' | 'url'
   const version = named === null ? (asked ?? own?.get('version')) : named[3]
   if (version !== undefined && !/^[1-9]\d{0,8}$/.test(version))
     throw new CallError('InvalidInput', { message: 'Instar-Version must be a positive whole number, for example 2.' })
-  const secret = headers['instar-token']?.toString() ?? token ?? own?.get('token')
-  return { verb, url, path, headers, version: version === undefined ? undefined : Number(version), contract, secret }
+  const inHeader = headers['instar-token']?.toString() ?? token
+  const [secret, isSecretInHeader] = [inHeader ?? own?.get('token'), inHeader !== undefined]
+  const number = version === undefined ? undefined : Number(version)
+  return { verb, url, path, headers, version: number, contract, secret, isSecretInHeader }
 }
 
 /**

@@ -32,9 +32,23 @@ test.each<Record<string, string>>([
     expect(await ask(line, page)).toMatchObject({ status: 403, body: { code: 'Forbidden', executed: 'no' } })
   expect((await ask('POST /look', page)).body).toBe(1)
   const { secret } = await tokens.create({ name: 'shop' })
-  expect((await ask('POST /act', { ...page, 'instar-token': secret })).body).toBe(2)
+  expect((await ask(`POST /act?instar-token=${secret}`, page)).body).toBe(2)
   const other = await start(() => 0, { headers: false })
   expect((await other.ask('POST /act', page)).status).toBe(200)
+})
+
+test.each([true, false])("a proxy's token authorises no page of another origin (public: %s)", async isPublic => {
+  const { ask, tokens } = await start(() => 0, { isPublic })
+  const { secret } = await tokens.create({ name: 'proxy' })
+  const send = async (line: string, site: string, origin?: string) =>
+    (await ask(line, { authorization: `Bearer ${secret}`, 'sec-fetch-site': site, ...(origin && { origin }) })).status
+  expect(await send('POST /act', 'cross-site', 'https://evil.example')).toBe(403)
+  expect(await send('POST /act', 'same-site', 'https://blog.app.example')).toBe(403)
+  expect(await send('POST /act', 'same-origin', 'https://app.example')).toBe(200)
+  expect(await send('POST /act', 'cross-site', friend)).toBe(200)
+  expect(await send('POST /act', 'none', 'chrome-extension://abc')).toBe(200)
+  // A link from another site has no `Origin`.
+  expect(await send('GET /look', 'cross-site')).toBe(200)
 })
 
 test.each<[string, Record<string, string>, boolean]>([
