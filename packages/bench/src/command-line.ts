@@ -108,7 +108,7 @@ Examples:
   $ npm run bench -- rpc
   $ npm run bench -- rpc --only 'null call.*: (grpc-js|Instar, query$)'
   $ npm run bench -- fleet --peers 5,20 --runs 3
-  $ npm run bench -- crowd --peers 1000 --only 'release|burst' --against ../instar-0.4.0
+  $ npm run bench -- crowd --peers 1000 --only 'release|burst' --against ../instar-0.5.0
   $ npm run --silent bench -- rpc --quick --json | jq 'select(.baseline == "grpc-js")'
 
 Exit codes: 0 done, 1 the suite failed, 2 the command line is wrong, 130 stopped by Ctrl-C.

@@ -14,11 +14,6 @@ export type InstarBuild = typeof localNetwork & {
   readonly fixture: (name: string) => string
 }
 
-/** The exports that had another name in Instar 0.4.0. */
-interface FormerExports {
-  readonly instarPath?: string
-}
-
 export const thisRepositoryRoot = join(import.meta.dirname, '../../..')
 const otherBuild = 'other build'
 
@@ -52,8 +47,8 @@ export async function loadInstarBuild(clone = thisRepositoryRoot): Promise<Insta
   // Up to Instar 0.5.0, the local network is a package of its own.
   const isSeparate = existsSync(join(clone, 'packages/local-network/package.json'))
   const file = isSeparate ? 'local-network/dist/index.js' : 'cli/dist/testing.js'
-  const exports = await importFromClone<typeof localNetwork & FormerExports>(clone, file)
-  return { ...exports, instarExecutablePath: exports.instarPath ?? exports.instarExecutablePath, clone, fixture }
+  const exports = await importFromClone<typeof localNetwork>(clone, file)
+  return { ...exports, clone, fixture }
 }
 
 /** Returns the benchmark subjects to compare: one for this build of Instar, and one for the clone that `--against` names, if any. */

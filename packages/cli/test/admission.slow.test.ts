@@ -21,6 +21,7 @@ import {
 import { createPeerIds, memoryLedger } from '../../signer/test/network-kit.js'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { runCliCaptured } from '../src/run.js'
+import { assertPagesAreKept } from '../src/signing/publish-proposals.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
 import { runInstarInProcess } from './in-process.js'
 import { parseJsonLines } from './instar.js'
@@ -380,37 +381,38 @@ describe('an invitation', () => {
 
 describe('a full admission document', () => {
   const now = ['--yes', '--wait', '0s']
-  const [old, ...lost] = createPeerIds(2101).sort() as [string, ...string[]]
-  const older = { peer: old, instar: '0.4.0', admitted: true }
+  const [further, ...lost] = createPeerIds(2101).sort() as [string, ...string[]]
 
-  it('gets no page at a peer that could not store it', async () => {
-    Object.assign(peer.changes, { instar: '0.4.0' })
-    expect((await run('member', 'revoke', ...lost, ...now)).printed).toContain('cannot store its further pages')
-    expect((await trusted()).paged).toBeUndefined()
-    Object.assign(peer.changes, { instar: '0.5.0' })
+  it('gets no page at a temporary peer, which would take the page with it', async () => {
+    const before = await trusted()
+    const [signer] = (await loadKeystore(join(folder, 'keys'))).keysFor('admission')
+    const init = { trusted: before, signer: signer!, ledger: memoryLedger(), nowMs: Date.now() }
+    const revokeAsVisitor = (peers: readonly string[]) =>
+      assertPagesAreKept(createProposal('admission', { exclude: peers.map(each => ({ peer: each })) }, init), before, {
+        isVisitor: true
+      })
+    await expect(revokeAsVisitor(lost)).rejects.toThrow('publish at a running member')
+    await expect(revokeAsVisitor([further])).resolves.toBeUndefined()
   })
 
-  it.each(['gone', 'revoke'])('lets member %s name the remaining members that need an update', async verb => {
-    showPeers([older, ...lost.map(each => ({ ...older, peer: each, epoch: 2 }))])
-    const { code, all } = await run('member', verb, ...lost.map(each => `…${each.slice(-8)}`), ...now)
-    expect([code, all.filter(each => 'needUpdate' in each)]).toEqual([0, [{ needUpdate: [old] }]])
+  it.each(['gone', 'revoke'])('lets member %s remove thousands of peers', async verb => {
+    showPeers(lost.map(each => ({ peer: each, admitted: true, epoch: 2 })))
+    expect(await run('member', verb, ...lost.map(each => `…${each.slice(-8)}`), ...now)).toMatchObject({ code: 0 })
     const { excluded } = effectiveAdmissionRules(await trusted())
     expect(lost.filter(each => !excluded.has(each))).toEqual([])
   })
 
-  it('gives a group the room of a revocation only when no member would lose that revocation', async () => {
+  it('gives a group the room of revocations, which stay in force', async () => {
     const group = ['member', 'group', 'wide', ...createPeerIds(10, 5000).flatMap(each => ['--add', each]), ...now]
-    showPeers([older])
-    expect((await run(...group)).printed).toMatch(/moves \d+ revocations from the admission document/)
-    showPeers([{ ...older, instar: '0.5.0' }])
     expect(await run(...group)).toMatchObject({ code: 0 })
+    expect([...effectiveAdmissionRules(await trusted()).excluded.keys()]).toEqual(expect.arrayContaining(lost))
   })
 
   it('keeps the known revocations when a lost page is given up', async () => {
     const before = await trusted()
     const [signer] = (await loadKeystore(join(folder, 'keys'))).keysFor('admission')
     const init = { trusted: before, signer: signer!, ledger: memoryLedger(), nowMs: Date.now() }
-    const signed = await signProposal(createProposal('admission', { exclude: [{ peer: old }] }, init), init)
+    const signed = await signProposal(createProposal('admission', { exclude: [{ peer: further }] }, init), init)
     const { documents } = await buildPublishableDocuments([signed], before, undefined, init.nowMs)
     await peer.submit({ documents: documents.slice(0, 1) })
     expect(await run('member', 'revoke', '--undo', ...missingAdmissionPages(await trusted()), ...now)).toMatchObject({

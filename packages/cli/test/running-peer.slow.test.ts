@@ -338,9 +338,7 @@ describe('call --watch', () => {
     expect(peer.asked).toEqual(['watch ["list",[7],null,null]', 'watch ["list",[7],1,"a"]'])
   })
 
-  it('refuses a missing method and a peer of 0.4.0', async () => {
+  it('refuses a missing method', async () => {
     expect((await instar(folder, 'call', '--watch')).err).toContain('--watch needs the name of a query')
-    Object.assign(peer.changes, { instar: '0.4.0' })
-    expect((await instar(folder, 'call', 'list', '--watch')).err).toContain('runs Instar 0.4.0, which cannot watch')
   })
 })

@@ -1,12 +1,4 @@
-import {
-  assertNodeVersion,
-  CallError,
-  InstarError,
-  instarVersion,
-  isLaterRelease,
-  messageOf,
-  omitUndefined
-} from '@instar/formats'
+import { assertNodeVersion, CallError, InstarError, instarVersion, messageOf, omitUndefined } from '@instar/formats'
 import {
   buildRelayedAddress,
   ChannelPool,
@@ -16,7 +8,6 @@ import {
   relayAddressOf,
   RpcCaller,
   signalWithTimeout,
-  supportsSubscriptions,
   type HelloExchangeResult,
   type RetryCounters,
   type RpcCall,
@@ -182,7 +173,7 @@ export class Client {
   any<C extends Contract>(contract: C, options: ObjectOptions): ClientOf<AnyPeerOf<C>> {
     return createAnyPeerStub(
       contract,
-      this.#createTransport(contract.name, options, use => this.#selectCandidates(contract.name, options.version, use))
+      this.#createTransport(contract.name, options, () => this.#selectCandidates(contract.name, options.version))
     )
   }
 
@@ -273,10 +264,8 @@ export class Client {
 
   /** Asks a random connected member for the addresses of a peer. Never rejects. */
   async #maybeLookUpAddresses(peer: string): Promise<void> {
-    const able = this.#pool
-      .peers()
-      .filter(each => this.#book.isMember(each) && !isLaterRelease('0.5.0', this.#pool.peek(each)?.hello.instar ?? ''))
-    const asked = able[Math.floor(Math.random() * able.length)]
+    const members = this.#pool.peers().filter(each => this.#book.isMember(each))
+    const asked = members[Math.floor(Math.random() * members.length)]
     if (asked === undefined || this.#locating.has(peer)) return
     this.#locating.add(peer)
     try {
@@ -346,13 +335,9 @@ export class Client {
     return peer
   }
 
-  #createTransport(
-    className: string,
-    object: ObjectOptions,
-    peers: (use?: 'watch') => readonly string[]
-  ): StubTransport {
+  #createTransport(className: string, object: ObjectOptions, peers: () => readonly string[]): StubTransport {
     const { version, deadlineMs: remainingMs = this.#timeouts.callMs } = object
-    const watched = { peers: () => peers('watch'), at: () => ({ className, version }), remainingMs }
+    const watched = { peers, at: () => ({ className, version }), remainingMs }
     return {
       call: (method, kind, args) =>
         callWithCodec(`${className}.${method}`, args, bytes =>
@@ -370,14 +355,11 @@ export class Client {
    *
    * @throws CallError Unreachable if no peer is known
    */
-  #selectCandidates(className: string, version: number, use?: 'watch'): readonly string[] {
+  #selectCandidates(className: string, version: number): readonly string[] {
     const all = this.#book.peers
       .filter(peer => this.#book.isMember(peer))
       .map(peer => ({ peer, hello: this.#pool.peek(peer)?.hello }))
-    const ofClass = all.filter(each => each.hello?.class === undefined || each.hello.class === className)
-    const able = use === 'watch' ? ofClass.filter(each => supportsSubscriptions(each.hello)) : ofClass
-    // If no peer supports subscriptions, try the peers anyway. The failed attempt then gives the caller the reason.
-    const fitting = able.length > 0 ? able : ofClass
+    const fitting = all.filter(each => each.hello?.class === undefined || each.hello.class === className)
     const serving = fitting.filter(
       ({ hello }) => hello?.served !== undefined && hello.served[0] <= version && version <= hello.served[1]
     )

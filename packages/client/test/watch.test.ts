@@ -8,8 +8,8 @@ const set = defineContract('set', {
   home: query(z.tuple([]), z.string())
 })
 
-async function start(...releases: string[]) {
-  const peers = await Promise.all(releases.map(instar => startFakePeer({ instar })))
+async function start(peerCount = 1) {
+  const peers = await Promise.all(Array.from({ length: peerCount }, () => startFakePeer()))
   const client = await connect({ network, addresses: peers.map(each => each.address) })
   onTestFinished(async () => {
     await client.close()
@@ -18,8 +18,8 @@ async function start(...releases: string[]) {
   return { peers, client, stub: client.any(set, { version: 1 }) }
 }
 
-test('a subscription of client.any avoids peers of 0.4.0, and moves on when its peer ends', async () => {
-  const { peers, stub } = await start('0.4.0', '0.5.0', '0.5.0')
+test('a subscription of client.any moves on when its peer ends', async () => {
+  const { peers, stub } = await start(2)
   const seen: string[] = []
   for await (const { value } of stub.home.watch()) {
     if (seen.push(value) === 2) break
@@ -27,11 +27,11 @@ test('a subscription of client.any avoids peers of 0.4.0, and moves on when its 
     peer.cut()
     await peer.stop()
   }
-  expect(new Set(seen)).toEqual(new Set(peers.slice(1).map(each => each.peerId)))
+  expect(new Set(seen)).toEqual(new Set(peers.map(each => each.peerId)))
 })
 
 test.each(['return', 'client.close'])('%s ends a wait for the next result', async how => {
-  const { client, stub } = await start('0.5.0')
+  const { client, stub } = await start()
   const events = stub.home.watch()
   await events.next()
   const waiting = events.next()
@@ -40,7 +40,7 @@ test.each(['return', 'client.close'])('%s ends a wait for the next result', asyn
 })
 
 test('only a query has watch, which refuses bad input with a remedy', async () => {
-  const { stub } = await start('0.5.0')
+  const { stub } = await start()
   expect(stub).not.toHaveProperty('insert.watch')
   await expect(stub.home.watch({} as never).next()).rejects.toThrow('takes the arguments as an array')
   await expect(stub.home.watch([], { lastEventId: '?' }).next()).rejects.toThrow('pass the id of an earlier event')

@@ -68,7 +68,7 @@ export {
   watchMethod,
   type EncodedWatchEvent
 } from './watch/messages.js'
-export { QueryWatcher, supportsSubscriptions, type WatchedCall } from './watch/watcher.js'
+export { QueryWatcher, type WatchedCall } from './watch/watcher.js'
 
 /** The libp2p protocol id of calls between peers. Its number increases with each incompatible change of the format (§16). */
 export const rpcProtocol = '/instar/rpc/1'

@@ -24,7 +24,7 @@ export {
 } from './admission/issue.js'
 export {
   buildNextGroupConfiguration,
-  findAdmissionOverflow,
+  rebuildAdmissionPages,
   type AdmissionChange
 } from './authoring/kinds/admission.js'
 export { createHaltOrder, type HaltOrderInit } from './authoring/kinds/halt.js'
@@ -42,7 +42,6 @@ export { assertOwnerOnlyAccess, readPassphraseFile } from './keys/private-file.j
 export { importPublicKey, type SignatureScheme } from './metadata/public-key.js'
 export { createKeyPair, importKeyPair, type KeyPair } from './keys/signer.js'
 export { assertUsablePassphrase, type PassphraseSource } from './keys/key-decrypter.js'
-export { releasesSupportingAdmissionPages } from './metadata/admission-page.js'
 export type { AdmissionMetadata, GroupConfiguration, PeerExclusion } from './metadata/admission.js'
 export { delegatedRoles, documentBytesMax, metadataRoles } from './metadata/document.js'
 export { verifyEd25519 } from './metadata/ed25519.js'

@@ -58,7 +58,7 @@ async function change(trusted: TrustState, given: AdmissionChange, signer = net.
   return applyDocuments(trusted, (await buildPublishableDocuments([signed], trusted, online, nowMs)).documents)
 }
 
-/** The first response of a sync has no pages, like every response of 0.4.0. */
+/** The first response of a sync has no pages. */
 const pull = (state: TrustState, from: TrustState) =>
   applyDocuments(state, listDocumentsPeerLacks(from, summariseTrustHeads(state), nowMs))
 const sync = (state: TrustState, from: TrustState): TrustState =>

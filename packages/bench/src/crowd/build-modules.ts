@@ -2,8 +2,6 @@
 // messages have that build's format, and follow its rules. These types describe only the parts that the crowd uses, and must be valid for
 // every build that `--against` may name.
 
-import { existsSync } from 'node:fs'
-import { join } from 'node:path'
 import type { Announcement, AnnouncementContent } from '@instar/formats'
 import type { Libp2p, PrivateKey, Stream } from '@libp2p/interface'
 import { importFromClone } from '../other-build.js'
@@ -35,8 +33,6 @@ export interface LengthPrefixedStream {
 }
 
 interface Gossipsub {
-  /** Transforms each outgoing gossip message. Absent if the measured build of Instar compresses whole frames instead of single messages. */
-  readonly dataTransform?: { outboundTransform(topic: string, data: Uint8Array): Uint8Array }
   handleIHave: () => unknown[]
   handleReceivedMessage: (from: unknown, message: { readonly data: Uint8Array }) => Promise<void>
   sendRpc(peer: string, frame: object): boolean
@@ -57,7 +53,6 @@ export interface InstarInternalModules {
 
   createNode(init: object): Promise<GossipNode>
   announcementTopicName(network: string): string
-  decompress(bytes: Uint8Array, bytesMax: number): Uint8Array
 
   readonly syncProtocol: string
   readonly SyncMessageStream: new (stream: Stream, timeoutMs: number, signal: AbortSignal) => SyncFrames
@@ -85,7 +80,6 @@ const filesByFolder = {
     'announcement-envelope',
     'announcement-pace',
     'announcement-publisher',
-    'compression',
     'libp2p-node',
     'topics'
   ],
@@ -95,34 +89,9 @@ const filesByFolder = {
   '../node_modules/@libp2p/utils/dist/src': ['index']
 }
 
-/** The files that had another name in Instar 0.4.0. */
-const formerFiles: Readonly<Record<string, string>> = {
-  'message-stream': 'frames',
-  'metadata/canonical-json': 'metadata/canonical'
-}
-
-/** The exports that had another name in Instar 0.4.0. */
-const formerNames: Partial<Record<keyof InstarInternalModules, string>> = {
-  SyncMessageStream: 'Frames',
-  toRosterStamp: 'stampOf',
-  computeRosterDigest: 'digestOf',
-  computeRosterBucketCount: 'bucketCountFor',
-  buildRosterCompareResponse: 'differencesFor',
-  importInvitationKey: 'bearerKey',
-  encodeCanonicalJson: 'canonicalBytes',
-  encodeConfirmationPayload: 'confirmedBytes'
-}
-
 /** Imports from a built clone of Instar the internal modules that the emulated members need. */
 export async function loadInstarInternalModules(clone: string): Promise<InstarInternalModules> {
-  const files = Object.entries(filesByFolder).flatMap(([folder, names]) =>
-    names.map(name => {
-      const file = `${folder}/${name}.js`
-      return existsSync(join(clone, 'packages', file)) ? file : `${folder}/${formerFiles[name] ?? name}.js`
-    })
-  )
+  const files = Object.entries(filesByFolder).flatMap(([folder, names]) => names.map(name => `${folder}/${name}.js`))
   const modules = await Promise.all(files.map(file => importFromClone<object>(clone, file)))
-  const exports = Object.assign({}, ...modules) as Record<string, unknown>
-  for (const [name, former] of Object.entries(formerNames)) exports[name] ??= exports[former]
-  return exports as unknown as InstarInternalModules
+  return Object.assign({}, ...modules) as InstarInternalModules
 }

@@ -29,7 +29,6 @@ interface Neighbour {
 
 const neighbourCount = 8
 const senderCount = 3
-const plainBytesMax = 32 * 1024
 const rollCallProtocol = '/instar/roll-call/1'
 const rollCallMs = 20_000
 const redialEveryMs = 2000
@@ -133,7 +132,7 @@ export class EmulatedNeighbours {
     const { pubsub } = node.services
     pubsub.handleIHave = () => []
     pubsub.handleReceivedMessage = (_, { data }) => {
-      if (neighbour.index === senderCount) this.#receiveGossip(modules.decompress(data, plainBytesMax))
+      if (neighbour.index === senderCount) this.#receiveGossip(data)
       return Promise.resolve()
     }
     await node.handle(modules.syncProtocol, stream => this.#serveSync(neighbour, stream))
@@ -157,9 +156,8 @@ export class EmulatedNeighbours {
     this.#digests = undefined
   }
 
-  #gossip(senders: readonly Neighbour[], plain: Uint8Array): void {
+  #gossip(senders: readonly Neighbour[], data: Uint8Array): void {
     const topic = this.#topic
-    const data = senders[0]?.node.services.pubsub.dataTransform?.outboundTransform(topic, plain) ?? plain
     for (const { node } of senders)
       node.services.pubsub.sendRpc(this.real.peer, { subscriptions: [], messages: [{ topic, data }] })
   }

@@ -100,7 +100,7 @@ export function recordPeerStatesDuringPatch({ build, signal }: EmulatedNetworkIn
 
 /**
  * Measures the real peer's resource use until it knows all members. The benchmark keeps triggering syncs (exchanges of announcements
- * between neighbours), because Instar 0.4.0 would otherwise fetch only one page of members per minute.
+ * between neighbours), so that the peer's pauses between syncs do not lengthen the run.
  */
 async function measureJoin(network: EmulatedNetwork) {
   const { neighbours, peer, init } = network

@@ -15,7 +15,7 @@ interface YamuxStream {
 }
 
 const samplingIntervalUs = 4000
-const gossipProtocols = /^\/(meshsub|instar\/gossip)\//
+const gossipProtocol = '/instar/gossip/1'
 const gossip = { gossipBytes: 0, gossipWrites: 0 }
 const sockets: Socket[] = []
 const inspector = new Session()
@@ -76,7 +76,7 @@ function installGossipCounter(): void {
     const { sendData } = streams
     streams.sendData = function (data) {
       const result = sendData.call(this, data)
-      if (gossipProtocols.test(this.protocol ?? '')) {
+      if (this.protocol === gossipProtocol) {
         gossip.gossipBytes += result.sentBytes
         gossip.gossipWrites++
       }

@@ -2,15 +2,7 @@ import { once } from 'node:events'
 import { resolve } from 'node:path'
 import { inspect } from 'node:util'
 import { noServiceClassName } from '@instar/core'
-import {
-  formatDuration,
-  InstarError,
-  isLaterRelease,
-  maybeParseJson,
-  omitUndefined,
-  shortenPeerId,
-  type Json
-} from '@instar/formats'
+import { formatDuration, InstarError, maybeParseJson, omitUndefined, shortenPeerId, type Json } from '@instar/formats'
 import {
   toJsonText,
   type ContractRequest,
@@ -113,11 +105,6 @@ async function watchQuery(method: string | undefined, args: readonly Json[], opt
   const status = await withControlClient(options, io, client =>
     options.peer === undefined ? client.status() : client.wholeStatus()
   )
-  if (isLaterRelease('0.5.0', status.instar))
-    throw new InstarError(
-      'OtherRelease',
-      `The local peer runs Instar ${status.instar}, which cannot watch queries: update it to 0.5.0 or later.`
-    )
   const peer = options.peer === undefined ? undefined : resolvePeerId(options.peer, status)
   const withGrace = { ...options, timeout: options.timeout + timeoutGraceMs }
   return printResults(signal => watchQueryAcrossRestarts({ ...query, peer }, withGrace, io, signal), io)

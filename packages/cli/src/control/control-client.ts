@@ -96,7 +96,7 @@ export function createControlClient(access: ControlApiAccess, signal?: AbortSign
       peers: await peers()
     }),
     overview: (): Promise<NetworkOverview> => requestJson('GET', '/v1/overview'),
-    /** Returns the progress of a version's roll-out, by default with all members. A peer of Instar 0.4.0 ignores `limit`. */
+    /** Returns the progress of a version's roll-out, by default with all members. */
     rollOut: (version?: number, limit = Number.MAX_SAFE_INTEGER): Promise<RollOut> =>
       requestJson('GET', `/v1/roll-out?${toQueryString({ version, limit })}`),
     why: (peer?: string, limit = 20): Promise<WhyReport> =>

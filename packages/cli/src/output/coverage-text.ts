@@ -55,6 +55,6 @@ export async function summariseRehearsalCoverage(
   const known = (await Promise.all(lines)).flat()
   const others = select(letters => letters === undefined)
   if (others.length === 0) return known
-  const text = `${labels.unknown}: there is no report of the tests at ${formatShortPeerIds(others)}. A report needs Instar 0.5.0 at both the reporting peer and this one.`
+  const text = `${labels.unknown}: there is no report of the tests at ${formatShortPeerIds(others)}.`
   return [...known, { kind: 'unknown', result: 'unknown', peers: others.length, text }]
 }

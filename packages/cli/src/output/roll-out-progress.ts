@@ -62,7 +62,7 @@ export class RollOutProgressPrinter {
    * Updates the progress from a roll-out report that has counts but does not list all members. The member list comes from the last call of
    * {@link show}.
    */
-  showCounts({ version, states, waves: counts = [], expectedEnd }: RollOut, nowMs: number): void {
+  showCounts({ version, states, waves: counts, expectedEnd }: RollOut, nowMs: number): void {
     const { waves, silent } = this.#members
     const begun = waves.map(([first]) => begunStates.some(state => counts[first?.wave ?? 0]?.[state] !== undefined))
     if (this.#page === undefined) this.#printWaves(version, begun)

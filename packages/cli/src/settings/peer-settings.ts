@@ -1,10 +1,9 @@
 // The CLI commands for a program's settings store ordinary configuration values. So these commands need no routes of their own in the
-// control API, and also work with a peer of Instar 0.4.0. This file does the I/O for the commands. The other files in this folder have no
-// side effects.
+// control API. This file does the I/O for the commands. The other files in this folder have no side effects.
 
 import { resolve } from 'node:path'
 import { noServiceClassName } from '@instar/core'
-import { ignoreErrorCode, InstarError, isLaterRelease } from '@instar/formats'
+import { ignoreErrorCode, InstarError } from '@instar/formats'
 import type { PeerClassAndVersions, StoredProgramSettings } from '@instar/node'
 import type { ConfigChange } from '@instar/node/control'
 import type { CliCommand } from '../command.js'
@@ -40,7 +39,7 @@ export async function loadPeerProgramSettings(io: Io, options: PeerCommandOption
 
 /** Lists the program releases that the settings of a running or stopped peer apply to. */
 export async function loadProgramReleases(io: Io, options: PeerCommandOptions): Promise<ProgramRelease[]> {
-  return (await loadServiceInfo(io, options)).releases ?? []
+  return (await findProgramReleases(io, options)) ?? []
 }
 
 /**
@@ -53,15 +52,13 @@ export async function prepareEnvFileImport(
   values: Readonly<Record<string, string>>,
   file: string
 ): Promise<EnvFileImportPlan> {
-  const { releases, instar = '' } = await loadServiceInfo(io, options).catch((thrown: unknown): PeerServiceInfo => {
+  const releases = await findProgramReleases(io, options).catch((thrown: unknown) => {
     // Continue without the releases, because the peer can itself select the values that it needs. If the peer is unreachable, the later
     // step that applies the change reports the error.
-    if (thrown instanceof InstarError) return {}
+    if (thrown instanceof InstarError) return undefined
     throw thrown
   })
-  const { change, skipped } = planEnvFileImport(releases, values, resolve(io.cwd, file === '-' ? '.env' : file))
-  // A peer with an Instar older than 0.5.0 would refuse the field `envFile`, so omit that field.
-  return { change: isLaterRelease('0.5.0', instar) ? { set: change.set } : change, skipped }
+  return planEnvFileImport(releases, values, resolve(io.cwd, file === '-' ? '.env' : file))
 }
 
 /** Like {@link loadProgramReleases}, but returns `unchecked` with `--in-advance`, so that names are not validated. */
@@ -88,19 +85,13 @@ export async function applySettingChange(
   )
 }
 
-interface PeerServiceInfo {
-  /** The program releases that the settings apply to. Undefined if the peer has no version yet. */
-  readonly releases?: ProgramRelease[] | undefined
-  /** The version of Instar that the peer runs. Undefined if the peer is stopped. */
-  readonly instar?: string | undefined
-}
-
-async function loadServiceInfo(io: Io, options: PeerCommandOptions): Promise<PeerServiceInfo> {
+/** Returns the program releases that the settings apply to, or undefined if the peer has no version yet. */
+async function findProgramReleases(io: Io, options: PeerCommandOptions): Promise<ProgramRelease[] | undefined> {
   const live = await withControlClient(options, io, requestReleases).catch(ignoreErrorCode('PeerNotRunning'))
   const found = live ?? (await loadStoppedReleases(resolveDataDirectory(options, io)))
-  if (found === undefined) return {}
+  if (found === undefined) return undefined
   const { log } = await toVerifiedTrust(found.trusted, io.now())
-  return { releases: log.length === 0 ? undefined : selectProgramReleases(log, found.position), instar: live?.instar }
+  return log.length === 0 ? undefined : selectProgramReleases(log, found.position)
 }
 
 async function loadStoppedReleases(directory: string) {
@@ -109,8 +100,8 @@ async function loadStoppedReleases(directory: string) {
 }
 
 async function requestReleases(client: ControlClient) {
-  const { joined, class: className, channel, running, floor, instar } = await client.status()
+  const { joined, class: className, channel, running, floor } = await client.status()
   const position: PeerClassAndVersions =
     joined || className === noServiceClassName ? { className, channel, running: running.version, floor } : { channel }
-  return { trusted: await fetchTrustState(client), position, instar }
+  return { trusted: await fetchTrustState(client), position }
 }

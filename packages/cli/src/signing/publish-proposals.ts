@@ -36,7 +36,6 @@ import type { KeystoreCommandOptions } from '../options/keystore.js'
 import type { PropagationWaitOptions } from '../options/proposal.js'
 import { findOnlineKeys, maybeOpenKeystore } from '../trust/keystore.js'
 import { fetchTrustAllowingNoVersions, fetchTrustState, predictTrustAfterProposals } from '../trust/fetch-trust.js'
-import { checkForOutdatedMembers, warnOfOutdatedMembers } from './outdated-members.js'
 import type { VisitorPeerOptions } from './visitor-peer.js'
 
 export interface PublishProposalOptions
@@ -176,7 +175,7 @@ async function finalizeProposals(
   for (const [i, proposal] of proposals.entries()) {
     if (proposal.kind !== 'admission') continue
     const { state } = await buildPublishableDocuments(proposals.slice(0, i), trusted, undefined, io.now())
-    warnOfOutdatedMembers(await checkForOutdatedMembers(proposal, state, options, io), io)
+    await assertPagesAreKept(proposal, state, options)
   }
   // Apply all proposals before searching the keystore for the snapshot and timestamp keys, because a proposal can replace those keys.
   const keystore = await maybeOpenKeystore(options, io)
@@ -524,4 +523,22 @@ function isNeighbourUpToDate({ heads }: NeighbourTrustDocumentVersions, state: T
   return Object.entries(newest).every(
     ([role, document]) => document === undefined || (heads?.[role]?.version ?? 0) >= document.version
   )
+}
+
+/**
+ * Refuses a proposal that adds pages to the admission document, if only the temporary peer of `--ticket` would store them (§5).
+ * @throws InstarError BadInput
+ */
+export async function assertPagesAreKept(
+  proposal: Proposal,
+  trusted: TrustState,
+  { isVisitor }: VisitorPeerOptions
+): Promise<void> {
+  if (proposal.kind !== 'admission' || isVisitor !== true) return
+  const { rebuildAdmissionPages } = await import('@instar/signer/internal')
+  if (rebuildAdmissionPages(trusted, proposal.change, proposal.body).newPages.length > 0)
+    throw new InstarError(
+      'BadInput',
+      'The admission document is full, and its further pages could be lost when this command ends: publish at a running member with --data.'
+    )
 }

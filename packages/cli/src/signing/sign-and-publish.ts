@@ -16,11 +16,17 @@ import {
 import type { OutputLines } from '../output/lines.js'
 import { maybeOpenKeystore } from '../trust/keystore.js'
 import { predictTrustAfterProposals, writeProposal } from '../trust/fetch-trust.js'
-import { checkForOutdatedMembers, warnOfOutdatedMembers } from './outdated-members.js'
-import { fetchNewestTrustState, publishProposals, reportDocumentPropagation } from './publish-proposals.js'
+import {
+  assertPagesAreKept,
+  fetchNewestTrustState,
+  publishProposals,
+  reportDocumentPropagation
+} from './publish-proposals.js'
 import { assertFullySigned, findAvailableSigners, signProposalWithKeystore } from './sign-proposal.js'
+import type { VisitorPeerOptions } from './visitor-peer.js'
 
-export interface SignAndPublishOptions extends ProposalOptions, SigningOptions, PropagationWaitOptions {
+export interface SignAndPublishOptions
+  extends ProposalOptions, SigningOptions, PropagationWaitOptions, VisitorPeerOptions {
   /** A short description of the change, which replaces the full description of the proposal. */
   readonly summary?: OutputLines | undefined
   /** Called after the proposal is saved to its file, and before it is published. */
@@ -51,9 +57,8 @@ export async function signAndPublish(make: ProposalFactory, options: SignAndPubl
   const { summary } = options
   const warnings = listProposalWarnings(proposal, trusted).map(each => io.style('yellow', `  ! ${each}`))
   io.line([summary === undefined ? describeProposal(proposal, trusted) : [summary, warnings], ''])
-  const older = await checkForOutdatedMembers(proposal, trusted, options, io)
+  await assertPagesAreKept(proposal, trusted, options)
   if (options.dryRun === true) {
-    warnOfOutdatedMembers(older, io)
     io.result({ dryRun: true, kind: proposal.kind, out: options.out }, () => 'Dry run: nothing was signed.')
     return
   }

@@ -22,8 +22,7 @@ export function createRollOutPoller(version: number, now: () => number = () => p
     }
     // Fetch the roll-out's progress first and the status second, so that the status includes every failure that the progress has counted.
     const [rollOut, status] = [await client.rollOut(version), await client.wholeStatus()]
-    // A peer of Instar 0.4.0 does not send the counts per wave (`waves`), so cache nothing for such a peer.
-    last = rollOut.waves && {
+    last = {
       status,
       news: toChangeKey(rollOut),
       untilMs: now() + cacheMsPerPeer * status.peers.length

@@ -26,7 +26,7 @@ it('names the few untested peers among 10,000, and ignores the letters of later 
       'Tested: p0, p1, p2 and 9994 more compared recent reads. For example, p0 compared 3 of 4 recent reads.',
       'Not tested: p9998 skipped the rehearsal; instar status there has the details.',
       'Not tested: p9997 replayed nothing, because no recent read was sampled since the last start.',
-      'Unknown: there is no report of the tests at p9999. A report needs Instar 0.5.0 at both the reporting peer and this one.'
+      'Unknown: there is no report of the tests at p9999.'
     ]
   })
 })

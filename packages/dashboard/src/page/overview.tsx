@@ -124,20 +124,13 @@ export function RollOutProgress({ rollOut: { states, expectedEnd, createdAt } }:
   )
 }
 
-type WaveCounts = NonNullable<RollOut['waves']>
-
-/** Counts the members of each wave by state. This is a fallback for a peer of Instar 0.4.0, which lists all members but sends no counts. */
-function countByWave(peers: readonly RollOutPeer[]): WaveCounts {
-  const waves: WaveCounts = []
-  for (const { wave, state } of peers) waves[wave] = { ...waves[wave], [state]: (waves[wave]?.[state] ?? 0) + 1 }
-  return waves
-}
+type WaveCounts = RollOut['waves']
 
 function countMembers(waves: WaveCounts, states: ReadonlyArray<RollOutPeer['state']> = stateOrder): number {
   return waves.flatMap(wave => states.map(state => wave[state] ?? 0)).reduce((sum, count) => sum + count, 0)
 }
 
-function Waves({ peers, waves = countByWave(peers) }: RollOut) {
+function Waves({ peers, waves }: RollOut) {
   const { nameOf } = useNetwork()
   const isLarge = countMembers(waves) > namedPeersMax
   const explained = peers.filter(each => each.state === 'failed').slice(0, failuresMax)

@@ -2,8 +2,8 @@
 // that list the file under `env_file`. Instar imitates this behaviour. A release that is built from a compose file lists each service's
 // `env_file` paths, and a peer records which file each imported value came from.
 //
-// This information is stored in ordinary environment variables and configuration values, which Instar 0.4.0 already reads (§16). A new
-// descriptor field would make every release of a compose file require Instar 0.5.0.
+// This information is stored in ordinary environment variables and configuration values, because published releases and
+// stored settings have it in that form (§16).
 
 import { hasContainers } from './container.js'
 import type { Program } from './program.js'

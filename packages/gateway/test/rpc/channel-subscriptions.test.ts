@@ -11,14 +11,12 @@ class Link {
   readonly requests: WatchRequest[] = []
   readonly watcher = new QueryWatcher({
     reach: async () => ({
-      channel: this.channel.open ? this.channel : (this.channel = this.#connect()),
-      hello: { instar: this.instar }
+      channel: this.channel.open ? this.channel : (this.channel = this.#connect())
     }),
     chainIdAt: () => undefined
   })
   current: SubscriptionDelivery | CallError = result('a')
   who: AuthenticatedCaller = { caller: 'ann', kind: 'member' }
-  instar = '0.5.0'
   takes = 0
   channel = this.#connect()
 
@@ -168,13 +166,6 @@ test('results that exceed one frame together arrive in several', async () => {
   const sizes = [100_000, 4 * 1024 * 1024, 1]
   for (const [i, offer] of [...link.open.values()].entries()) offer(result('x'.repeat(sizes[i]!)))
   expect((await Promise.all(all.map(next))).map(each => each?.length)).toEqual(sizes)
-})
-
-test('a peer of 0.4.0 gets no call, and the error names its release', async () => {
-  const link = new Link()
-  link.instar = '0.4.0'
-  await expect(next(link.watch())).rejects.toThrow(/runs Instar 0.4.0, which cannot watch queries: update/)
-  expect(link.requests).toEqual([])
 })
 
 test('the peer refuses malformed bodies, a number that is in use, and a second pull', async () => {

@@ -40,10 +40,7 @@ interface AdmissionCallbacks {
   readonly onLapseChange?: (lapsesAtMs: number) => void
   /** Syncs trust documents with a peer, connecting first if necessary. The sync also delivers any certificate queued for that peer. */
   readonly reach: (peer: string) => Promise<void>
-  /**
-   * Picks a live member from which to fetch the pages into which the admission document is split. The member's release of Instar must
-   * support such pages. This is needed because all neighbours may run older releases, which cannot forward the pages.
-   */
+  /** Picks a live member from which to fetch a missing page of the admission document, because all neighbours may withhold it. */
   readonly pickPageSource?: () => string | undefined
 }
 

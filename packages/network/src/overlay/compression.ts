@@ -1,6 +1,6 @@
-// Compresses single messages. Syncs use this format, and so does gossip with peers that run Instar 0.4.0. A message is sent as `0xC1 | raw
-// DEFLATE`, or unchanged if compression saves nothing. No uncompressed message starts with 0xC1. Signatures and message ids cover the
-// uncompressed bytes, because builds of zlib differ in their output.
+// Compresses the messages of syncs, and the frames of gossip. A message is sent as `0xC1 | raw DEFLATE`, or unchanged if compression saves
+// nothing. No uncompressed message starts with 0xC1. Signatures and message ids cover the uncompressed bytes, because builds of zlib differ
+// in their output.
 
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 
@@ -60,8 +60,8 @@ export function decompress(bytes: Uint8Array, bytesMax: number): Uint8Array {
   try {
     const maxOutputLength = Math.min(bytesMax, bytes.length * expansionRatioMax)
     const plain = inflateRawSync(bytes.subarray(1), { dictionary, maxOutputLength })
-    // Refuse a compressed message that is no smaller than its content. Such a message is padded, and gossip would relay it with the
-    // padding. Copy the result, so that zlib's much larger buffer can be freed.
+    // Refuse a compressed message that is no smaller than its content, because `compress` never sends one. Copy the result, so that zlib's
+    // much larger buffer can be freed.
     return bytes.length < plain.length ? new Uint8Array(plain) : bytes
   } catch {
     // Return the compressed bytes. They start with the marker, so every parser rejects them.

@@ -18,10 +18,8 @@ export interface DirectConnectionUpgraderInit {
 
 const retryMs = 5 * 60_000
 const pingTimeoutMs = 10_000
-const isGossipProtocol = (protocol: string): boolean =>
-  protocol === gossipLinkProtocol || protocol.startsWith('/meshsub/')
 const isOutboundGossipStream = ({ direction, writeStatus, protocol }: Stream): boolean =>
-  direction === 'outbound' && writeStatus === 'writable' && isGossipProtocol(protocol)
+  direction === 'outbound' && writeStatus === 'writable' && protocol === gossipLinkProtocol
 
 /** Replaces relayed connections with direct ones where possible, and moves gossip to the connection that remains. */
 export class DirectConnectionUpgrader {
@@ -77,7 +75,7 @@ export class DirectConnectionUpgrader {
     // Retry with exponential backoff, in rounds 2, 4, 8 and so on. Skip the first round, because the stream may still be opening.
     if (rounds < 2 || !Number.isInteger(Math.log2(rounds))) return
     node.services.identify.identify(best).then(
-      ({ protocols }) => (protocols.some(isGossipProtocol) ? onRepair(peer) : undefined),
+      ({ protocols }) => (protocols.includes(gossipLinkProtocol) ? onRepair(peer) : undefined),
       (thrown: unknown) => log.debug({ peer, cause: messageOf(thrown) }, 'could not identify a neighbour again')
     )
   }

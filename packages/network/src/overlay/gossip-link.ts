@@ -4,12 +4,12 @@
 // - An idle link sends each message immediately. A busy link sends a batch at least four times a second, with failure reports first.
 // - The link leaves out messages and offers that the neighbour has itself sent or offered.
 // - If the neighbour reads slowly, the backlog queues here and not in the stream. So a halt or a failure report can overtake the backlog.
-// - Frames to a neighbour with `gossipLinkProtocol` are compressed as one stream. For Instar 0.4.0, each message is compressed separately.
+// - The frames to a neighbour are compressed as one stream.
 
 import { hash } from 'node:crypto'
 import { TokenBucket } from '@instar/formats'
 import { addGossipLayer, type GossipFrame, type GossipOutboundStream } from '@instar/rpc'
-import { compress, createGossipFrameDecoder, createGossipFrameEncoder, decompress } from './compression.js'
+import { createGossipFrameDecoder, createGossipFrameEncoder } from './compression.js'
 import { gossipLimits } from './limits.js'
 
 /** The libp2p protocol id of Instar's variant of gossipsub, which compresses its frames. */
@@ -31,8 +31,6 @@ interface Message {
 interface MessageMetadata {
   id?: string
   priority?: GossipPriority
-  /** The separately compressed message, for neighbours that run Instar 0.4.0. */
-  compressed?: Uint8Array
 }
 
 /**
@@ -54,15 +52,17 @@ const knownIdsMin = 2048
  */
 const metadataKey = Symbol('notes')
 
-/** Makes gossipsub send to each neighbour through a {@link GossipLink}. Call it before gossipsub starts. */
-export function installGossipLinks(pubsub: object): void {
+/**
+ * Makes gossipsub speak {@link gossipLinkProtocol}. Call it before gossipsub starts.
+ * @param isBatched whether each neighbour gets its frames through a {@link GossipLink}. If not, each frame leaves at once, and unchanged
+ */
+export function installGossipLinks(pubsub: object, isBatched: boolean): void {
   addGossipLayer(pubsub, {
     protocol: gossipLinkProtocol,
     createEncoder: createGossipFrameEncoder,
     createDecoder: () => createGossipFrameDecoder(gossipLimits.rpcBytesMax),
-    createLink: (stream, send) => new GossipLink(stream, send),
-    identify: ({ topic, data = new Uint8Array() }) => computeGossipMessageId(topic, data),
-    convertReceived: decompressReceived
+    createLink: (stream, send) => (isBatched ? new GossipLink(stream, send) : { send, noteReceived: () => undefined }),
+    identify: ({ topic, data = new Uint8Array() }) => computeGossipMessageId(topic, data)
   })
 }
 
@@ -113,7 +113,7 @@ export class GossipLink {
     const immediate: Message[] = []
     for (const { topic, data = new Uint8Array() } of messages) {
       const { priority = 'routine' } = metadataOf(data)
-      if (priority === 'immediate') immediate.push(this.#toWire({ topic, data }))
+      if (priority === 'immediate') immediate.push({ topic, data })
       else this.#enqueue({ topic, data }, priority)
     }
     const needed = control && this.#withoutKnownOffers(control)
@@ -155,7 +155,7 @@ export class GossipLink {
       const message = report.shift() ?? routine.shift()
       if (message === undefined) break
       this.#queuedBytes -= message.data.length
-      if (!this.#isKnown(computeGossipMessageId(message.topic, message.data))) messages.push(this.#toWire(message))
+      if (!this.#isKnown(computeGossipMessageId(message.topic, message.data))) messages.push(message)
     }
     if (messages.length > 0) this.#send({ subscriptions: [], messages })
   }
@@ -172,11 +172,6 @@ export class GossipLink {
     return Object.values(needed).some(list => list.length > 0) ? needed : undefined
   }
 
-  #toWire({ topic, data }: Message): Message {
-    if (this.#stream.protocol === gossipLinkProtocol) return { topic, data }
-    return { topic, data: (metadataOf(data).compressed ??= compress(data, gossipLimits.messageBytesMax)) }
-  }
-
   #isKnown(id: string): boolean {
     return this.#known.newer.has(id) || this.#known.older.has(id)
   }
@@ -185,14 +180,6 @@ export class GossipLink {
     if (this.#known.newer.size >= knownIdsMin) this.#known = { newer: new Set(), older: this.#known.newer }
     this.#known.newer.add(id)
   }
-}
-
-function decompressReceived(message: GossipFrame['messages'][number]): GossipFrame['messages'][number] {
-  const received = message.data ?? new Uint8Array()
-  const data = decompress(received, gossipLimits.messageBytesMax)
-  if (data === received) return message
-  metadataOf(data).compressed = received
-  return { ...message, data }
 }
 
 function metadataOf(data: Uint8Array & { [metadataKey]?: MessageMetadata }): MessageMetadata {

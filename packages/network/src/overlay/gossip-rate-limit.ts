@@ -3,7 +3,6 @@ import { TokenBuckets } from '@instar/formats'
 import { limitStreamWindow, wrapStreamHandlers } from '@instar/rpc'
 import type { Connection, Stream, StreamHandler } from '@libp2p/interface'
 import { gossipFrameLimits } from './compression.js'
-import { gossipLinkProtocol } from './gossip-link.js'
 import { gossipLimits } from './limits.js'
 
 /** The size of the read buffer. It holds the sender's whole flow-control window, in case `limitStreamWindow` fails to shrink that window. */
@@ -25,13 +24,13 @@ export function withGossipRateLimit(
 ): GossipSubComponents {
   const { bytesPerSecond, bytesAtOnce } = gossipLimits
   const read = new TokenBuckets({ perSecond: bytesPerSecond, atOnce: bytesAtOnce, now })
-  const spend: ChargeBytes = (peer, { protocol }, bytes) =>
-    read.spend(peer, protocol === gossipLinkProtocol && !isAdmitted(peer) ? bytes * gossipFrameLimits.growthMax : bytes)
+  const spend: ChargeBytes = (peer, bytes) =>
+    read.spend(peer, isAdmitted(peer) ? bytes : bytes * gossipFrameLimits.growthMax)
   return wrapStreamHandlers(components, handler => rateLimitHandler(handler, spend))
 }
 
 /** Counts received bytes, and returns for how many milliseconds the stream must pause. */
-type ChargeBytes = (peer: string, stream: Stream, bytes: number) => number
+type ChargeBytes = (peer: string, bytes: number) => number
 
 function rateLimitHandler(handler: StreamHandler, spend: ChargeBytes): StreamHandler {
   return async (stream: Stream, connection: Connection) => {
@@ -41,7 +40,7 @@ function rateLimitHandler(handler: StreamHandler, spend: ChargeBytes): StreamHan
     // Add our listener only after gossipsub has added its own, because buffered data goes to the first listener.
     setImmediate(() => {
       stream.addEventListener('message', ({ data }) => {
-        const waitMs = spend(peer, stream, data.byteLength)
+        const waitMs = spend(peer, data.byteLength)
         if (waitMs > 0 && stream.readStatus === 'readable') pauseFor(stream, waitMs)
       })
     })

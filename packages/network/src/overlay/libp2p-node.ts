@@ -17,7 +17,6 @@ import { ping } from '@libp2p/ping'
 import { multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
 import type { Logger } from 'pino'
-import { compress, decompress } from './compression.js'
 import {
   computeGossipMessageId,
   computeGossipMessageIdBytes,
@@ -37,7 +36,7 @@ export interface Libp2pNodeInit {
   readonly getsGossip?: (peer: string) => boolean
   /** Selects the neighbours whose gossip is read at the full rate. Default: all. */
   readonly isAdmitted?: ((peer: string) => boolean) | undefined
-  /** Whether gossip is batched for each neighbour; see {@link installGossipLinks}. If not, the node gossips as Instar 0.4.0 does. */
+  /** Whether gossip is batched for each neighbour; see {@link installGossipLinks}. Attackers in tests leave it off, to send any frame. */
   readonly links?: boolean
   readonly topics: readonly string[]
   readonly sameMachine: boolean
@@ -88,12 +87,6 @@ const decodeRpcLimits = {
   maxIdontwantMessageIDs: 512,
   maxControlMessages: 512,
   maxPeerInfos: 16
-}
-
-/** Compresses each gossip message separately. It is used only if the option `links` is off, because a `GossipLink` does its own compression. */
-const dataTransform = {
-  inboundTransform: (_: string, data: Uint8Array) => decompress(data, gossipLimits.messageBytesMax),
-  outboundTransform: (_: string, data: Uint8Array) => compress(data, gossipLimits.messageBytesMax)
 }
 
 const stopTimeoutMs = 5000
@@ -165,7 +158,6 @@ function createRateLimitedGossipsub(
     globalSignaturePolicy: StrictNoSign,
     msgIdFn: computeGossipMessageIdBytes,
     msgIdToStrFn: gossipMessageIdToString,
-    ...(!init.links && { dataTransform }),
     allowedTopics: [...init.topics],
     maxTopicBytesPerPeer: 64 * 1024,
     maxInboundDataLength: gossipLimits.rpcBytesMax,
@@ -207,7 +199,7 @@ function createRateLimitedGossipsub(
     if (init.getsGossip !== undefined) restrictGossipRecipients(pubsub, init.getsGossip)
     // Install the links, which queue outgoing gossip, after the recipient filter. The filter then applies when a message leaves the queue,
     // so a neighbour that was revoked meanwhile receives no queued message.
-    if (init.links) installGossipLinks(pubsub)
+    installGossipLinks(pubsub, init.links === true)
     return pubsub
   }
 }

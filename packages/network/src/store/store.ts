@@ -45,10 +45,7 @@ export interface StoredAnnouncement {
   readonly receivedAtMs: number
   /** The time since which the announcing peer has been silent. Absent if that peer was live. */
   readonly silentSinceMs?: number
-  /**
-   * The fingerprint of the admission keys that were in force when this peer verified the announcement's certificate. Instar 0.4.0 ignores
-   * this field.
-   */
+  /** The fingerprint of the admission keys that were in force when this peer verified the announcement's certificate. */
   readonly verifiedUnder?: string
 }
 
@@ -63,7 +60,7 @@ type TrustedSet = Omit<StoredTrust, 'documents'> & { readonly documents: readonl
 const trustedSetKey = 'set'
 /**
  * The database key of the list of admission pages (the overflow pages of the admission document). They are listed apart from the other
- * trust documents, because Instar 0.4.0 cannot read them, and would not start if the main list contained one (§16).
+ * trust documents, as in the data directories of Instar 0.5.0 (§16).
  */
 const pagesKey = 'pages'
 const knownPeersKey = 'all'

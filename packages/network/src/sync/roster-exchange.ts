@@ -39,8 +39,8 @@ export class RosterExchange {
   #cached: { digests: RosterDigests; revision: number; own: Uint8Array | undefined; untilMs: number } | undefined
   #lastTurn: Promise<unknown> = Promise.resolve()
   /**
-   * The failure reports (announcements of failed or inconclusive versions) already sent to each neighbour. They are tracked here because
-   * Instar 0.4.0 does not say in its requests which reports it has.
+   * The failure reports (announcements of failed or inconclusive versions) already sent to each neighbour. They are tracked here because a
+   * request lists no reports if the neighbour has too many.
    */
   readonly #sent = new Map<string, WeakSet<Announcement>>()
 

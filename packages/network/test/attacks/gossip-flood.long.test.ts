@@ -2,7 +2,6 @@ import { randomBytes } from 'node:crypto'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { afterEach, expect, test } from 'vitest'
 import { sealAnnouncement } from '../../src/overlay/announcement-envelope.js'
-import { compress } from '../../src/overlay/compression.js'
 import { gossipLimits } from '../../src/overlay/limits.js'
 import { announcementTopicName } from '../../src/overlay/topics.js'
 import { countRejectionsByReason, joinTopicMesh, startAttacker } from '../attackers.js'
@@ -26,7 +25,7 @@ test('a neighbour cannot hide an announcement by sending it first, behind a floo
     version: 2,
     chainId: '0'.repeat(16),
     phase: 'known' as const,
-    // A message that compresses too well would travel uncompressed.
+    // The sender would pad a frame that compresses too well.
     reason: randomBytes(80).toString('hex').padEnd(300, 'x')
   }))
   const content = { ...createAnnouncementContent(1, { versions }), format: 1 as const, network, epoch: 1 }
@@ -36,7 +35,7 @@ test('a neighbour cannot hide an announcement by sending it first, behind a floo
   const hidden = await announce(member, 1000)
   const count = Math.ceil(gossipLimits.waitingBytesPerPeerMax / hidden.length) + 2 * gossipLimits.judgingPerPeerMax
   const flood = await Promise.all(Array.from({ length: count }, (_, i) => announce(own, count - i)))
-  const messages = [...flood, hidden].map(plain => ({ topic, data: compress(plain, gossipLimits.messageBytesMax) }))
+  const messages = [...flood, hidden].map(data => ({ topic, data }))
   const raw = attacker.services.pubsub as unknown as { sendRpc(to: string, frame: object): void }
   raw.sendRpc(victim.id, { subscriptions: [], messages })
   await until(() => victim.statements.has(own.publicKey.toString()), 'the flood has arrived')

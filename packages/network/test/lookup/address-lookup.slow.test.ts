@@ -9,8 +9,6 @@ const cases: Record<string, LookupConditions> = {
   'a third of the trails is lost': { withoutTrail: 1 / 3 },
   'all trails are lost': { withoutTrail: 1 },
   'all trails are lost, and the member has moved': { withoutTrail: 1, target: 'moved' },
-  'half of the peers run 0.4.0': { old: 0.5 },
-  '80 % run 0.4.0': { old: 0.8 },
   '5 % lie': { lying: 0.05 }
 }
 

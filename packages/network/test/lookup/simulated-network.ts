@@ -5,11 +5,10 @@ import { AddressLookup } from '../../src/lookup/address-lookup.js'
 
 export interface LookupConditions {
   /**
-   * Three fractions of all peers: `withoutTrail` do not know which neighbour forwarded the target's announcement, `old` run Instar 0.4.0,
-   * and `lying` return made-up addresses.
+   * Two fractions of all peers: `withoutTrail` do not know which neighbour forwarded the target's announcement, and `lying` return
+   * made-up addresses.
    */
   readonly withoutTrail?: number
-  readonly old?: number
   readonly lying?: number
   /**
    * What has happened to the peer that is looked up. If it has `moved`, only its neighbours know the new address, and all other peers have
@@ -59,7 +58,7 @@ export function simulateLookupNetwork(graph: Graph, random: () => number, condit
     const drawn: Record<number, boolean> = {}
     return (peer: number) => (drawn[peer] ??= random() < share)
   }
-  const [lacksTrail, isOld, lies] = [draw(conditions.withoutTrail), draw(conditions.old), draw(conditions.lying)]
+  const [lacksTrail, lies] = [draw(conditions.withoutTrail), draw(conditions.lying)]
   const target = pick()
   const trails = simulateGossip(graph, target)
   const hasMoved = conditions.target === 'moved'
@@ -69,7 +68,7 @@ export function simulateLookupNetwork(graph: Graph, random: () => number, condit
   const lookups: Record<number, AddressLookup> = {}
   const at = (peer: number): AddressLookup =>
     (lookups[peer] ??= new AddressLookup({
-      neighbours: () => graph[peer]!.filter(each => !isOld(each)).map(String),
+      neighbours: () => graph[peer]!.map(String),
       trailTo: () => (lacksTrail(peer) ? undefined : String(trails[peer])),
       addressesOf: () => (informed.has(peer) ? ['current'] : hasMoved ? ['outdated'] : []),
       memberCount: () => graph.length,

@@ -1,11 +1,8 @@
-import { randomBytes } from 'node:crypto'
 import type { GossipFrame } from '@instar/rpc'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { decompress } from '../../src/overlay/compression.js'
 import {
   computeGossipMessageId,
   GossipLink,
-  gossipLinkProtocol,
   setGossipPriority,
   type GossipPriority
 } from '../../src/overlay/gossip-link.js'
@@ -21,8 +18,8 @@ const toOffer = (...texts: string[]): GossipFrame => {
   return { subscriptions: [], messages: [], control: { ihave: [{ messageIDs }] } }
 }
 
-function createLink(protocol = gossipLinkProtocol) {
-  const stream = { protocol, writableNeedsDrain: false, writeStatus: 'writable' as 'writable' | 'closed' }
+function createLink() {
+  const stream = { writableNeedsDrain: false, writeStatus: 'writable' as 'writable' | 'closed' }
   const frames: GossipFrame[] = []
   const link = new GossipLink(stream, frame => frames.push(frame) > 0)
   const send = (text: string, priority: GossipPriority = 'routine'): void => {
@@ -76,15 +73,6 @@ test('a link leaves out the messages and offers that its neighbour has', () => {
   stream.writableNeedsDrain = false
   vi.advanceTimersByTime(250)
   expect(sent()).toEqual(['new'])
-})
-
-test('Instar 0.4.0 gets each message compressed by itself', () => {
-  const { frames, send } = createLink('/meshsub/1.2.0')
-  const text = randomBytes(300).toString('hex')
-  send(text)
-  const data = frames[0]!.messages[0]!.data!
-  expect(data.length).toBeLessThan(400)
-  expect(Buffer.from(decompress(data, Infinity)).toString()).toBe(text)
 })
 
 test('a link ends with its stream', () => {

@@ -1,6 +1,5 @@
 import type { Connection, Stream, StreamHandler } from '@libp2p/interface'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { gossipLinkProtocol } from '../../src/overlay/gossip-link.js'
 import { gossipLimits } from '../../src/overlay/limits.js'
 import { withGossipRateLimit } from '../../src/overlay/gossip-rate-limit.js'
 
@@ -9,7 +8,6 @@ afterEach(() => void vi.useRealTimers())
 
 class FakeStream extends EventTarget {
   readStatus: 'readable' | 'paused' = 'readable'
-  protocol = gossipLinkProtocol
   maxReadBufferLength = 1
   pause(): void {
     this.readStatus = 'paused'

@@ -95,7 +95,7 @@ test('the one missing failure report comes first among thousands of differences,
   expect(respond(server, buildFailureReportsRequest(asker))).toEqual([1000])
 })
 
-test('a request of 0.4.0 gets the failure reports of all buckets, the newest first, and each only once', () => {
+test('a request without a list of reports gets the failure reports of all buckets, the newest first, and each only once', () => {
   const [server, sent] = [createRoster(2, 500), new WeakSet<Announcement>()]
   const pages = [1, 2, 3].map(() => respond(server, { type: 'compare', bucketCount: 9, buckets: [], known: [] }, sent))
   expect(pages.flat()).toEqual(Array.from({ length: 500 }, (_, i) => 499 - i))

@@ -11,7 +11,7 @@ import { createAnnouncementContent, startPeer, stopPeers } from '../peers.js'
 
 afterEach(stopPeers)
 
-/** The digest as Instar 0.4.0 computes it. */
+/** The digest without any cache. */
 function computeDigest(stamps: readonly RosterStamp[], count: number): string[] {
   return Array.from({ length: count }, (_, index) => {
     const lines = stamps
@@ -21,7 +21,7 @@ function computeDigest(stamps: readonly RosterStamp[], count: number): string[] 
   })
 }
 
-test('cached digests equal those of 0.4.0 after any changes', async () => {
+test('cached digests equal fresh ones after any changes', async () => {
   const network = 'ab'.repeat(32)
   const { announcements, roster } = await startPeer({ network })
   const followUps = { notePage: vi.fn(), countGossip: vi.fn() }

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { isAdmittedPeer, isLive, type RosterEntry } from '@instar/core'
-import { omitUndefined, satisfiesInstarRequirement } from '@instar/formats'
+import { omitUndefined } from '@instar/formats'
 import {
   AdmissionService,
   AnnouncementService,
@@ -17,7 +17,6 @@ import {
   TrustUpdateTopic,
   UnreadableDataTracker
 } from '@instar/network'
-import { releasesSupportingAdmissionPages } from '@instar/signer/internal'
 import { monoMs, sampleClocks, wallMs } from '../clock.js'
 import { RollOutHistoryRecorder } from '../operator/roll-out/history.js'
 import { MemberDetailsFetcher } from '../operator/status/member-details.js'
@@ -238,11 +237,6 @@ function pickPageSource(announcements: AnnouncementService): string | undefined 
   const sources = announcements
     .listAll()
     .map(each => each.statement)
-    .filter(
-      ({ peer, instar }) =>
-        satisfiesInstarRequirement(releasesSupportingAdmissionPages, instar) &&
-        announcements.isAdmitted(peer) &&
-        announcements.isLive(peer)
-    )
+    .filter(({ peer }) => announcements.isAdmitted(peer) && announcements.isLive(peer))
   return sources[Math.floor(Math.random() * sources.length)]?.peer
 }

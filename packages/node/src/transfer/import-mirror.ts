@@ -89,8 +89,8 @@ export async function importMirror(init: ImportMirrorInit): Promise<MirrorImport
 }
 
 /**
- * Fetches the missing pages of the admission document, which is split into pages if it is large. A mirror written by Instar 0.4.0 contains
- * no pages. After importing such a mirror, the peer's status reports the pages as missing.
+ * Fetches the missing pages of the admission document, which is split into pages if it is large. If the mirror lacks a page, the
+ * peer's status reports it as missing.
  */
 async function fetchAdmissionPages(
   { mirror, nowMs }: ImportMirrorInit,

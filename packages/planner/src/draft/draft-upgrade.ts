@@ -226,8 +226,7 @@ function dropIncompleteSourceVersions(
 type DescriptorSteps = NonNullable<Descriptor['steps']>
 
 /**
- * Returns the migration steps of each program in the release. A program is left out if it has no step files and no step to run, as in
- * descriptors from Instar 0.4.0.
+ * Returns the migration steps of each program in the release. A program is left out if it has no step files and no step to run.
  */
 function draftReleaseSteps(built: readonly BuiltClassUpgrade[], init: DraftUpgradeInit): DescriptorSteps {
   return [...Map.groupBy(built, each => each.change.fields.newClass)].flatMap(([className, upgrades]) => {

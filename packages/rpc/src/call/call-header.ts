@@ -48,7 +48,7 @@ export interface CallHeader {
   readonly hops?: number
   /** The chain of methods that led to this call, for error messages; at most 200 bytes. See `appendHopToCallTrail` in the core. */
   readonly trail?: string
-  /** A W3C trace context (format version 00). A peer that runs a release before 0.5.0 rejects a header with this field. */
+  /** A W3C trace context (format version 00). */
   readonly traceparent?: string | undefined
 }
 

@@ -1,15 +1,7 @@
-import {
-  CallError,
-  computeBackoffMs,
-  isRetryable,
-  satisfiesInstarRequirement,
-  toCallError,
-  type CallErrorCode
-} from '@instar/formats'
+import { CallError, computeBackoffMs, isRetryable, toCallError, type CallErrorCode } from '@instar/formats'
 import { signalWithTimeout } from '../channel/with-timeout.js'
 import type { CallHeader, CallKind } from '../call/call-header.js'
 import type { Channel } from '../channel/channel.js'
-import type { RpcHello } from '../hello/hello.js'
 import {
   type CallerSession,
   CallerSessionPool,
@@ -40,14 +32,13 @@ type CallTarget = Pick<CallHeader, 'className' | 'version'>
 
 export interface RpcCallerInit {
   /**
-   * Returns a channel to the peer, and opens one if necessary. `hello` is the other end's handshake message, and is absent only on a peer's
-   * channel to itself.
+   * Returns a channel to the peer, and opens one if necessary.
    * @throws CallError
    */
   readonly reach: (
     peer: string,
     options: { readonly signal?: AbortSignal | undefined; readonly withinMs: number }
-  ) => Promise<{ readonly channel: Pick<Channel, 'request'>; readonly hello?: Pick<RpcHello, 'instar'> }>
+  ) => Promise<{ readonly channel: Pick<Channel, 'request'> }>
   /** Returns the peer's chain id for this version, if known. The chain id identifies the version's history (§6). */
   readonly chainIdAt: (peer: string, version: number) => string | undefined
   /** Uses `send` to open a session at a peer, and returns the session's name. Sessions deduplicate retried commands (§12). */
@@ -99,9 +90,7 @@ export class RpcCaller {
     request?: RequestId
   ): Promise<Uint8Array> {
     const { method, signal, hops = 0, trail = '' } = call
-    const { channel, hello } = await this.#init.reach(peer, { signal, withinMs: remainingMs })
-    const isTraced =
-      call.traceparent !== undefined && (hello === undefined || satisfiesInstarRequirement('>=0.5.0', hello.instar))
+    const { channel } = await this.#init.reach(peer, { signal, withinMs: remainingMs })
     // List every header field explicitly, because object spreads would cost 10 % of the caller's processor time.
     const header = {
       version,
@@ -115,7 +104,7 @@ export class RpcCaller {
       remainingMs: Math.ceil(remainingMs),
       hops,
       trail,
-      traceparent: isTraced ? call.traceparent : undefined
+      traceparent: call.traceparent
     }
     return channel.request(header, call.args, call)
   }

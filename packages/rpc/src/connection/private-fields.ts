@@ -173,7 +173,6 @@ interface Gossipsub {
   pipePeerReadStream?: (peer: PeerId, input: GossipInboundStream) => Promise<void>
   readonly protocols?: string[]
   readonly streamsOutbound?: ReadonlyMap<string, GossipOutboundStream>
-  readonly streamsInbound?: ReadonlyMap<string, GossipInboundStream>
   readonly allowedTopics?: ReadonlySet<string>
   acceptFrom?(peer: string): boolean
 }
@@ -189,7 +188,7 @@ export interface GossipFrame {
 
 /** The stream on which gossipsub sends its frames to one neighbour. */
 export interface GossipOutboundStream {
-  readonly rawStream: Pick<Stream, 'protocol' | 'writableNeedsDrain' | 'writeStatus'>
+  readonly rawStream: Pick<Stream, 'writableNeedsDrain' | 'writeStatus'>
   push: (frame: Uint8Array) => void
 }
 
@@ -200,25 +199,17 @@ interface GossipInboundStream {
 
 /** Hooks between gossipsub and its libp2p streams, which can encode, delay or filter its frames. */
 export interface GossipLayer {
-  /**
-   * The id of an additional libp2p protocol, which gossipsub prefers to its standard protocols. On streams of this protocol, each frame
-   * passes through this layer's encoder and decoder.
-   */
+  /** The id of the libp2p protocol that replaces gossipsub's standard protocols. Each frame passes through the encoder and the decoder. */
   readonly protocol: string
   createEncoder(): (frame: Uint8Array) => Uint8Array
   /** Creates the decoder for one inbound stream. If the decoder throws, that stream is reset. */
   createDecoder(): (bytes: Uint8Array) => Uint8Array
   /**
-   * Creates the `FrameLink` for one neighbour. It is called once for each outbound stream, whatever the stream's protocol. The link sends
-   * all frames to that neighbour, and is notified of all frames from that neighbour.
+   * Creates the `FrameLink` for one neighbour. It is called once for each outbound stream. The link sends all frames to that neighbour,
+   * and is notified of all frames from that neighbour.
    */
   createLink(stream: GossipOutboundStream['rawStream'], send: (frame: GossipFrame) => boolean): FrameLink
-  /**
-   * Converts each message that arrives over a standard gossipsub protocol. The conversion runs before the `FrameLink` and gossipsub process
-   * the message.
-   */
-  convertReceived(message: GossipFrame['messages'][number]): GossipFrame['messages'][number]
-  /** Returns the id of a message that `convertReceived` has returned. The id has the same form as the result of gossipsub's `msgIdToStrFn`. */
+  /** Returns the id of a message, in the same form as the result of gossipsub's `msgIdToStrFn`. */
   identify(message: GossipFrame['messages'][number]): string
 }
 
@@ -230,18 +221,18 @@ interface FrameLink {
 /** Installs a layer between gossipsub and its streams. Call it before gossipsub starts. Throws if a private field of gossipsub is missing. */
 export function addGossipLayer(pubsub: object, layer: GossipLayer): void {
   const gossipsub: Gossipsub = pubsub
-  const { protocols, streamsOutbound, streamsInbound, allowedTopics } = gossipsub
+  const { protocols, streamsOutbound, allowedTopics } = gossipsub
   const send = gossipsub.sendRpc?.bind(pubsub)
   const handle = gossipsub.handleReceivedRpc?.bind(pubsub)
   const read = gossipsub.pipePeerReadStream?.bind(pubsub)
   invariant(!!(protocols && streamsOutbound && send && handle && read), 'gossipsub has the fields that a layer needs')
-  protocols.unshift(layer.protocol)
+  protocols.splice(0, protocols.length, layer.protocol)
   const links = new WeakMap<GossipOutboundStream, FrameLink>()
   const findLink = (peer: string): FrameLink | undefined => {
     const output = streamsOutbound.get(peer)
     if (output === undefined || links.has(output)) return output && links.get(output)
     const [push, encode] = [output.push.bind(output), layer.createEncoder()]
-    if (output.rawStream.protocol === layer.protocol) output.push = frame => push(encode(frame))
+    output.push = frame => push(encode(frame))
     const link = layer.createLink(output.rawStream, frame => streamsOutbound.get(peer) === output && send(peer, frame))
     links.set(output, link)
     return link
@@ -249,18 +240,17 @@ export function addGossipLayer(pubsub: object, layer: GossipLayer): void {
   gossipsub.sendRpc = (peer, frame) => findLink(peer)?.send(frame) ?? false
   gossipsub.handleReceivedRpc = async (peer, received) => {
     // Gossipsub drops messages from unaccepted senders, empty messages and messages on unknown topics, without lowering the sender's score.
-    // Drop these messages here already, so that they cost no decompression and no hashing.
+    // Drop these messages here already, so that they cost no hashing.
     if (gossipsub.acceptFrom?.(peer.toString()) === false) return
     const allowed = received.messages.filter(each => !!each.data?.length && allowedTopics?.has(each.topic) !== false)
-    const isPlain = streamsInbound?.get(peer.toString())?.rawStream.protocol === layer.protocol
-    const frame = { ...received, messages: isPlain ? allowed : allowed.map(each => layer.convertReceived(each)) }
+    const frame = { ...received, messages: allowed }
     findLink(peer.toString())?.noteReceived(frame)
     // Most received messages are duplicates. Drop them here, because gossipsub would detect them only after several asynchronous steps.
     const messages = frame.messages.filter(each => gossipsub.seenCache?.entries?.has(layer.identify(each)) !== true)
     return handle(peer, { ...frame, messages })
   }
   gossipsub.pipePeerReadStream = (peer, input) => {
-    if (input.rawStream.protocol === layer.protocol) input.source = decodeFrames({ ...input }, layer.createDecoder())
+    input.source = decodeFrames({ ...input }, layer.createDecoder())
     return read(peer, input)
   }
 }

@@ -1,14 +1,6 @@
-import {
-  CallError,
-  computeBackoffMs,
-  isImplementationError,
-  isLaterRelease,
-  shortenPeerId,
-  toCallError
-} from '@instar/formats'
+import { CallError, computeBackoffMs, isImplementationError, toCallError } from '@instar/formats'
 import type { CallHeader } from '../call/call-header.js'
 import { callWithRetry, failoverErrorCodes, sleep, type RpcCallerInit } from '../caller/caller.js'
-import type { RpcHello } from '../hello/hello.js'
 import type { EncodedWatchEvent } from './messages.js'
 import { ChannelSubscriber, coalesceUpdates } from './channel-subscriber.js'
 
@@ -29,11 +21,6 @@ export interface WatchedCall {
 
 /** The backoff before subscribing again after a subscription has ended. The delay grows as long as subscriptions end within `retryMaxMs`. */
 const resubscribeBackoff = { retryMinMs: 50, retryMaxMs: 2_000 }
-
-/** Whether a peer's release of Instar supports subscriptions. An unknown release counts as new enough. */
-export function supportsSubscriptions(hello: Pick<RpcHello, 'instar'> | undefined): boolean {
-  return hello === undefined || !isLaterRelease('0.5.0', hello.instar)
-}
 
 /** Watches queries at peers, and subscribes again after temporary errors. Both peers and clients use it. */
 export class QueryWatcher {
@@ -117,16 +104,10 @@ export class QueryWatcher {
 
   async #subscribe(
     peer: string,
-    { peers, at, remainingMs, ...query }: WatchedCall,
+    { at, remainingMs, ...query }: WatchedCall,
     onEvent: (event: EncodedWatchEvent) => void
   ): ReturnType<ChannelSubscriber['subscribe']> {
-    const { channel, hello } = await this.#init.reach(peer, { signal: query.signal, withinMs: remainingMs })
-    if (!supportsSubscriptions(hello)) {
-      const message = `${shortenPeerId(peer)} runs Instar ${hello?.instar}, which cannot watch queries: update that peer to 0.5.0 or later`
-      // The handshake has revealed that this peer's release of Instar is too old, so `peers` may no longer list the peer. In that case,
-      // throw `Unreachable`, so that the retry uses another peer.
-      throw new CallError(peers().includes(peer) ? 'UnknownMethod' : 'Unreachable', { message })
-    }
+    const { channel } = await this.#init.reach(peer, { signal: query.signal, withinMs: remainingMs })
     const subscriber = this.#subscribers.get(channel) ?? new ChannelSubscriber(channel)
     this.#subscribers.set(channel, subscriber)
     const { className, version } = at()

@@ -77,7 +77,7 @@ export function buildDelegatedRoleBody(
   return { ...buildCommonFields('targets', version, expires), instar: { role }, targets: Object.fromEntries(targets) }
 }
 
-/** Adds the support members to the body of an admission document. Without any, the body has no list, as in the proposals of 0.4.0. */
+/** Adds the support members to the body of an admission document. Without any, the body has no list. */
 export function withSupportMembers(body: JsonObject, peers: Iterable<string>): JsonObject {
   const marked = [...new Set(peers)].sort()
   return marked.length === 0 ? body : { ...body, instar: { role: 'admission', marked } }

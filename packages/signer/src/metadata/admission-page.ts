@@ -16,9 +16,6 @@ export const admissionPageEntriesMax = 1000
  */
 export const admissionPagesMax = 256
 
-/** The range of Instar releases that can read the pages of an admission document. */
-export const releasesSupportingAdmissionPages = '>=0.5.0'
-
 /** One entry that removes members. It is either the serial number of a revoked certificate or invitation, or the exclusion of a peer. */
 export type AdmissionRemoval = string | PeerExclusion
 

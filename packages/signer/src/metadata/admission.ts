@@ -103,8 +103,8 @@ const pageLinkPattern = /^([GR])([z1-9a-f]{64})seePages$/
  * Encodes the link to the overflow pages as an entry that declares a member gone. The entry has a fake peer id, which contains the first
  * page's hash and belongs to no key.
  *
- * This disguise is for Instar 0.4.0, which copies such an entry when it builds the next admission document. That release would drop a link
- * stored in `signed.instar`, and so lose all revocations in the pages (§16).
+ * Signed documents have the link in this form, and Instar 0.5.0 looks for it nowhere else. A command from before 0.5.0 copies such an entry
+ * into the next document, so it does not lose the revocations in the pages (§16).
  *
  * Each digit 0 of the hash is written as z, because peer ids use base 58, which has no 0.
  */

@@ -39,10 +39,7 @@ export function missingAdmissionPages({ paged }: TrustState): readonly string[] 
   return paged?.missing ?? []
 }
 
-/**
- * Whether some revocations did not fit into the admission document and are in its overflow pages. Releases before 0.5.0 do not enforce
- * those revocations.
- */
+/** Whether some revocations did not fit into the admission document and are in its overflow pages. */
 export function hasPagedRevocations({ links = [] }: AdmissionMetadata): boolean {
   return links.some(each => each.hasRevocations)
 }

@@ -38,7 +38,7 @@ const headsSchema = z.object({
   evidence: sha256HexSchema.optional(),
   /**
    * The hashes of the first few overflow pages of the admission document that the peer lacks. Absent if the admission document has no
-   * pages, or if the peer runs a release before 0.5.0.
+   * pages.
    */
   missingPages: z.array(sha256HexSchema).max(requestedPagesMax).optional()
 })
@@ -129,7 +129,7 @@ export function listDocumentsPeerLacks(state: TrustState, heads: TrustHeads, now
     if (rotates || fresher || isAhead(each, heads.timestamp)) ahead.push(each)
   }
   const descriptors = listTrustedUpgrades(state).slice(heads.descriptors)
-  // Send admission pages only to a peer that requests them. A peer with Instar 0.4.0 cannot read admission pages, and bans any peer that sends one.
+  // Send admission pages only to a peer that requests them. They are large, and most of them outlast a new document.
   const pages = state.paged?.listed.filter(each => heads.missingPages?.includes(each.hash)) ?? []
   return [...[...ahead, ...pages].map(each => each.bytes), ...descriptors.map(each => each.descriptorBytes)]
 }

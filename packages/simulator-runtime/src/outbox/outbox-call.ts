@@ -97,7 +97,7 @@ export function omitAlreadySentCalls(
 export function encodeOutboxCall(send: StoredOutboxCall): Buffer {
   const { session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent } = send
   const record = [format, session, seq, at, peer, className, version, method, args, hops, trail, contractId, sent]
-  // New fields go at the end of the record, where Instar 0.4.0 ignores them.
+  // New fields go at the end of the record, where an older Instar ignores them.
   if (send.earlier?.[0] !== undefined)
     return Buffer.from(encodeValue([...record, send.mayHaveRun, send.traceparent, encodeEarlierCalls(send.earlier)]))
   if (send.traceparent !== undefined) return Buffer.from(encodeValue([...record, send.mayHaveRun, send.traceparent]))

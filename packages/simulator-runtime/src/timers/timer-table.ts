@@ -26,7 +26,7 @@ interface TimerSummary {
   readonly clockMs: number
   /** The method name and the hash of the member list for which the `onMembersChanged` timer was last set. */
   readonly members?: string | undefined
-  /** The names of some timers that keep failing. Instar 0.4.0 does not update this list, so readers must check that each timer is still failing. */
+  /** The names of some timers that keep failing. The list is stale if Instar 0.4.0 has used the state, so readers check each timer. */
   readonly failing?: readonly string[] | undefined
 }
 

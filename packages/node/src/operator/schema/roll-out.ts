@@ -89,8 +89,7 @@ export const rollOutSchema = z.object({
   states: z.record(z.enum(versionStates), count).describe('The number of members in each state.'),
   waves: z
     .array(z.partialRecord(z.enum(versionStates), count))
-    .optional()
-    .describe('The same numbers for each wave, without zeros. Absent before Instar 0.5.0.'),
+    .describe('The same numbers for each wave, without zeros.'),
   peers: z
     .array(rollOutPeerSchema)
     .describe('The first `limit` members, and this peer. Failed and upgrading peers come first.'),

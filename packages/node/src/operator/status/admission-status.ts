@@ -86,7 +86,7 @@ export function findMissingAdmissionPageProblem(trusted: TrustState): string | u
   const effect = mayBeMissingRevocations(trusted)
     ? 'may accept revoked peers, and starts no upgrade'
     : 'may wait for gone members'
-  return `This peer lacks a page of the admission document, so it ${effect}. Connect it to a member with Instar 0.5.0 or later. If no member has the page, run \`instar member revoke --undo ${hash} --keys <dir>\` at a long-standing member, which has stored the earlier removals.`
+  return `This peer lacks a page of the admission document, so it ${effect}. Connect it to another member. If no member has the page, run \`instar member revoke --undo ${hash} --keys <dir>\` at a long-standing member, which has stored the earlier removals.`
 }
 
 /**

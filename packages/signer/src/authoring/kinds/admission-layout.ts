@@ -1,8 +1,10 @@
-// Decides which removals stay in the admission document, and which move to its overflow pages (§5). Releases before 0.5.0 cannot read the
-// pages, so the document itself holds the most important removals, in this order:
+// Decides which removals stay in the admission document, and which move to its overflow pages (§5). A page can arrive late or never, so the
+// document itself holds the most important removals, in this order:
 // 1. the revocations that the document already lists
 // 2. other revocations
 // 3. members declared gone, the newly declared ones first
+//
+// Each signer rebuilds a proposal from its change, and compares the bytes. So this layout is part of the format of proposals (§16).
 
 import {
   admissionPagesMax,
@@ -49,8 +51,8 @@ type BuildBody = (removals: readonly AdmissionRemoval[]) => JsonObject
  */
 export const pageLinkBytesMax = 384
 /**
- * Entries that declare members gone must leave this many bytes of the admission document free. The reserve is for Instar 0.4.0, which
- * cannot create overflow pages. It lets that release still publish about 60 revocations.
+ * Entries that declare members gone must leave this many bytes of the admission document free. So about 60 further revocations fit into
+ * the document itself, and need no new page.
  */
 const revocationReserveBytes = 4096
 const bytesMax = documentBodyBytesMax('admission')
@@ -69,7 +71,7 @@ export function paginateAdmissionDocument(
   const { exclude = [], forget = [], readmit = [], forgetPages = [] } = change
   const onlyRevokes = exclude.every(isRevocation) && forget.length + readmit.length + forgetPages.length === 0
   if (onlyRevokes) {
-    // If the change only revokes, first try the body that Instar 0.4.0 would build. A signer who runs that release can then sign the proposal too.
+    // If the change only revokes, first try to leave the pages as they are. The revocation then needs no new page to take effect.
     const body = build([
       ...applyChange(listAdmissionRemovals(document), change),
       ...(document.links ?? []).map(encodePageLinkAsExclusion)

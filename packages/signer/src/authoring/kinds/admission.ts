@@ -30,7 +30,6 @@ import { formatParenthesizedList } from '../../text.js'
 import {
   admissionRulesWithoutPages,
   admissionRulesWithReceivedPages,
-  hasPagedRevocations,
   includesRemoval,
   listAdmissionRemovals,
   mergeAdmissionPages,
@@ -174,45 +173,6 @@ export function rebuildAdmissionPages(
   return { document, rules: mergeAdmissionPages(readAdmissionMetadata(next.body), next.pages).rules, newPages }
 }
 
-/** Describes the entries that do not fit into a proposed admission document, and are stored in its pages. */
-interface AdmissionOverflow {
-  readonly hasNewPages: boolean
-  readonly hasRevocations: boolean
-  /**
-   * How many revocations move from the admission document to an overflow page. Revocations move only if tokens, groups or support members
-   * need their space in the document.
-   */
-  readonly displacedCount: number
-  /** Whether the admission document or one of its overflow pages excludes this peer. `epoch` is the number of times that the peer has started. */
-  excludes(peer: string, epoch: number): boolean
-}
-
-/**
- * Reports which entries of a proposed admission document are stored in overflow pages. Releases before 0.5.0 cannot read those pages.
- * Returns undefined if the document has no pages.
- */
-export function findAdmissionOverflow(
-  trusted: TrustState,
-  change: AdmissionChange,
-  body: JsonObject
-): AdmissionOverflow | undefined {
-  const proposed = rebuildAdmissionPages(trusted, change, body)
-  return (
-    proposed.document.links && {
-      hasNewPages: proposed.newPages.length > 0,
-      hasRevocations: hasPagedRevocations(proposed.document),
-      displacedCount: countDisplacedRevocations(trusted, proposed),
-      excludes: (peer, upToEpoch) => includesRemoval(proposed.rules, { peer, upToEpoch })
-    }
-  )
-}
-
-function countDisplacedRevocations(trusted: TrustState, { document, rules }: ProposedAdmission): number {
-  return listAdmissionRemovals(admissionRulesWithoutPages(trusted)).filter(
-    each => isRevocation(each) && includesRemoval(rules, each) && !includesRemoval(document, each)
-  ).length
-}
-
 /** Tokens may fill at most half of the admission document, so that space remains for revocations. */
 const tokensBytesMax = 32 * 1024
 
@@ -295,16 +255,13 @@ function describeAdmission(trusted: TrustState, change: AdmissionChange, body: J
 function describePages(
   trusted: TrustState,
   { forgetPages = [] }: AdmissionChange,
-  proposed: ProposedAdmission
+  { document, rules, newPages }: ProposedAdmission
 ): string[] {
-  const { document, rules, newPages } = proposed
   const paged = listAdmissionRemovals(rules).filter(each => !includesRemoval(document, each))
-  const [revocations, displaced] = [paged.filter(isRevocation).length, countDisplacedRevocations(trusted, proposed)]
+  const revocations = paged.filter(isRevocation).length
   return [
     newPages.length > 0 &&
-      `the document is full: ${formatCount(revocations, 'revocation')} and ${formatCount(paged.length - revocations, 'gone member')} are stored in further pages, which need Instar 0.5.0 at signers and members`,
-    displaced > 0 &&
-      `WARNING: members with an Instar before 0.5.0 no longer see ${formatCount(displaced, 'revocation')}`,
+      `the document is full: ${formatCount(revocations, 'revocation')} and ${formatCount(paged.length - revocations, 'gone member')} are stored in further pages`,
     missingAdmissionPages(trusted).some(hash => !forgetPages.includes(hash)) &&
       'WARNING: this peer lacks a page of the admission document. Its content stays in force, and is not shown here'
   ].filter(each => each !== false)
