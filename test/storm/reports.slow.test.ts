@@ -89,6 +89,11 @@ describe('damaged code that no other peer has', () => {
     expect(running()[1]).toBe(3)
   })
 
+  it('does not keep a peer in the rollback for a revert', async () => {
+    const steps: StormStep[] = [release({ extends: true }), { ...damage, at: 0, thenMs }, { does: 'revert', thenMs }]
+    await new Storm({ seed: 1, peersCount: 3, isProgram: false, steps }).run()
+  })
+
   it('does not keep a late peer from catching up on several versions', async () => {
     const away: StormStep[] = [damage, { does: 'leave', at: 1 }, release({}), release({}), release({})]
     const { running } = await runStormSteps(3, [...away, { does: 'return', at: 1, thenMs }], false)

@@ -112,10 +112,13 @@ function isLost({ status, attempt, wasLost }: BundleDownloadState): boolean {
   return status !== 'ready' && (wasLost === true || attempt > 0)
 }
 
-/** Lists the bundles that the running version or its pending rollback needs. Lists none during an upgrade. */
+/**
+ * Lists the bundles that the running version or its pending rollback needs. The host of a rollback still serves the running version, and so
+ * needs its simulation object. Lists none during an upgrade.
+ */
 function listServedBundles(state: PeerState): readonly string[] {
   const goal = computeHostGoal(state)
   if (goal === undefined || goal.object > state.running) return []
-  const plan = buildHostPlan(state, { ...goal, high: goal.object }, 0)
+  const plan = buildHostPlan(state, { ...goal, high: state.running }, 0)
   return needsUnrunnableVersion(state, plan) ? [] : listPlanBundles(plan)
 }
