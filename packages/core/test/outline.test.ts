@@ -44,3 +44,18 @@ it('lets no newcomer begin at a version that needs a newer Instar', () => {
   // The simulation reports a peer that has nothing left to do.
   expect(() => runAlone(createVersionLog(1, () => ({ runtime: '>=9.0.0' })))).toThrow('runs 0')
 })
+
+it('does not make other peers wait for a member that needs a newer Instar, for that version or a later one', () => {
+  const simulation = new Simulation({ peers: 3, seed: 1 })
+  const [old, ...updated] = simulation.peers
+  for (const peer of updated) peer.disk.instar = '9.0.0'
+  const [first, ...later] = createVersionLog(3, version => (version === 2 ? { runtime: '>=9.0.0' } : {}))
+  for (const peer of simulation.peers) peer.boot()
+  simulation.publish(first!.descriptor)
+  simulation.run(() => simulation.peers.every(peer => peer.isSettledAt(1) && peer.state.roster.size === 2))
+  for (const { version, descriptor: next } of later) {
+    simulation.publish(next)
+    simulation.run(() => updated.every(peer => peer.isCommittedAt(version)), 5 * 60_000)
+  }
+  expect(old!.state.running).toBe(1)
+})

@@ -155,9 +155,15 @@ export function isServingVersion(announcement: Announcement, version: number): b
   return served !== undefined && served[0] <= version && version <= served[1]
 }
 
-/** Whether the peer announces that a local cause, such as a full disk, keeps it from upgrading to this version. */
+/**
+ * Whether the peer announces that a local cause, such as a full disk, keeps it from upgrading to this version. A peer whose Instar is too
+ * old for a version does not set `isBlocked`. It announces the problem `machine` there, which also blocks all later versions.
+ */
 export function announcesBlockedUpgrade({ versions }: Announcement, version: number): boolean {
-  return versions.some(each => each.version === version && each.isBlocked === true)
+  return versions.some(
+    each =>
+      (each.version === version && each.isBlocked === true) || (each.version <= version && each.needs === 'machine')
+  )
 }
 
 /** Whether a peer's announcements affect decisions, and why (R21). The calling code derives this from the signed admission documents. */

@@ -23,7 +23,7 @@ import {
   type AdmittedPeerSnapshot,
   type RosterQuery
 } from '../../roster/roster-queries.js'
-import { findAnnouncedPhase, listPermittedGroups } from '../../roster/entry.js'
+import { announcesBlockedUpgrade, findAnnouncedPhase, listPermittedGroups } from '../../roster/entry.js'
 import type { Now } from '../../now.js'
 import type { PeerState, PeerWaitTimes, VersionProgress } from '../../state/state.js'
 import {
@@ -179,7 +179,7 @@ function buildScheduleQueries(
           if (runsFailedVersion(peer.announcement, version)) return { ...member, hasFailed: true }
           const announced = peer.announcement.versions.find(each => each.version === version)
           const [isBlocked, pausedBy] = [
-            announced?.isBlocked,
+            announcesBlockedUpgrade(peer.announcement, version) || undefined,
             announced && findPeerWhoseFailurePausesRollOut(announced)
           ]
           return (isBlocked ?? pausedBy) === undefined
