@@ -19,6 +19,6 @@ test("a revert takes back the service's release, although an update of Instar ha
   await runSigningCommand(peer, 'release', fixtureModule('counter'), ...quickly)
   await runSigningCommand(peer, 'release', '--instar', update, '--no-wait')
   await peer.until('has passed the update', ({ floor }) => floor === 3)
-  await expect(runSigningCommand(peer, 'revert', '--on', 'snapshot')).rejects.toThrow('across an update of Instar')
+  await expect(runSigningCommand(peer, 'revert', '--on', 'snapshot')).rejects.toThrow('works only for a program')
   expect(await runSigningCommand(peer, 'revert', ...quickly)).toMatch(/Revert to version 1[^]*Version 4 is committed/)
 }, 300_000)

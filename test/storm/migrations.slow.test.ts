@@ -171,6 +171,13 @@ describe('a step', () => {
     expect([running(), had()]).toEqual([[4], [[]]])
   })
 
+  it('is undone by a revert to the snapshot, although an update of Instar has followed it', async () => {
+    const { take, had, running } = await runStormSteps(1, [release({ migrates: true }), { does: 'update', thenMs }])
+    expect(running()).toEqual([3])
+    await take({ does: 'revert', on: 'snapshot', thenMs }, { does: 'peer approve', thenMs })
+    expect([running(), had()]).toEqual([[4], [[]]])
+  })
+
   it('does not run again under a new name', async () => {
     const { running, asked } = await runStormSteps(
       ['stable'],

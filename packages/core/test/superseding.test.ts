@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { omitUndefined, type ClassUpgrade, type Descriptor } from '@instar/formats'
+import { appendVersion, omitUndefined, type ClassUpgrade, type Descriptor } from '@instar/formats'
 import { buildRoutingTable } from '../src/index.js'
-import { classUpgrade, createVersionLog, repairDescriptor } from '../../formats/test/descriptors.js'
+import { classUpgrade, createVersionLog, descriptor, repairDescriptor } from '../../formats/test/descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
@@ -90,6 +90,35 @@ describe('a repair without an upgrade from the superseded version', () => {
       simulation.run(() => peer.isCommittedAt(3))
       expect(peer.state.damage).toBeUndefined()
       expect(buildRoutingTable(peer.state).entries[1]).toMatchObject({ state: 'superseded' })
+    }
+  })
+
+  it.each<[string, Partial<Descriptor>]>([
+    [
+      'updates of Instar',
+      { classes: [], instar: { release: '9.0.0', files: {}, schedule: classUpgrade(2).schedule, stableMs: 0 } }
+    ],
+    ['releases without its class', { classes: [] }]
+  ])('reverts a committed version after two %s, wherever the peer is killed', (_, later) => {
+    for (let moment = 0, left = -1; left < 0; moment++) {
+      const { simulation, peer, fixed } = stage('committed', reversible)
+      let { log } = peer.state
+      while (log.length < 4) log = appendVersion(log, descriptor(log, later))
+      for (const each of log.slice(2)) simulation.publish(each.descriptor)
+      simulation.run(() => peer.isCommittedAt(4))
+      left = moment
+      peer.killAt = (_peer, { effect }) => {
+        if ((effect !== 'switchHost' && effect !== 'announce') || peer.state.running === 5 || left-- !== 0) return false
+        simulation.rebootLater(peer, 100)
+        return true
+      }
+      const skipped = [4, 3, 2]
+      simulation.publish(
+        descriptor(log, { classes: fixed.classes, supersedes: skipped, withoutUpgradeFrom: skipped, reverts: true })
+      )
+      simulation.run(() => peer.isCommittedAt(5))
+      expect([peer.state.damage, ...runsOf(peer).slice(-2)]).toEqual([undefined, 1, 5])
+      expect(buildRoutingTable(peer.state).entries.slice(1, 4)).toMatchObject(Array(3).fill({ state: 'superseded' }))
     }
   })
 })

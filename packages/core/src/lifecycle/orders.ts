@@ -3,6 +3,7 @@ import {
   findClassUpgrade,
   findInstarUpdate,
   isFailurePhase,
+  isRepairUnreachable,
   isRevertibleToVersion,
   isStoppedPhase,
   isSwitchingOrOnTrial,
@@ -24,6 +25,9 @@ import {
   findDivergedVersion,
   findHistoryConflict,
   findRemovedFeatureNeededByVersion,
+  findVersionToRevert,
+  lowerRunningVersion,
+  refreshPeerLineage,
   resetVersionProgress,
   rollbackTargetOf
 } from '../state/history.js'
@@ -288,10 +292,12 @@ function isRevertDue(state: PeerState, repair: number, now: Now): boolean {
   const { log, lineage, running } = state
   const { descriptor } = versionEntryOf(log, repair)
   if (state.versions.get(running)?.phase !== 'committed' || descriptor.reverts === undefined) return false
-  if (lineage === undefined || running === state.joinedAt || isRevertHeld(state, repair, now)) return false
-  const upgrade = findClassUpgrade(log, lineage, running)
-  const target = rollbackTargetOf(state, running)
-  if (findRemovedFeatureNeededByVersion(state, running, target) !== undefined) return false
+  if (lineage === undefined || isRevertHeld(state, repair, now)) return false
+  const reverted = findVersionToRevert(state, lineage)
+  if (reverted === state.joinedAt || !isRepairUnreachable(log, lineage, reverted, repair)) return false
+  const upgrade = findClassUpgrade(log, lineage, reverted)
+  const target = rollbackTargetOf(state, reverted)
+  if (findRemovedFeatureNeededByVersion(state, reverted, target) !== undefined) return false
   // After a twin upgrade, the old version has a state of its own. That state receives no more commands once the old version is retired, so
   // the peer can no longer roll back to it.
   if (upgrade?.past === 'twin' && target < state.lowest) return false
@@ -302,12 +308,13 @@ function isRevertDue(state: PeerState, repair: number, now: Now): boolean {
     return toSnapshot.isApproved && (toSnapshot.hasSnapshot ?? detectCrashLoop(state, now.monoMs) !== undefined)
   return (
     upgrade !== undefined &&
-    isRevertibleToVersion(log, upgrade, running, previousVersionInChannel(descriptor, lineage.channel))
+    isRevertibleToVersion(log, upgrade, reverted, previousVersionInChannel(descriptor, lineage.channel))
   )
 }
 
 function beginRevert(context: StepContext, repair: number): void {
   const { state, now } = context
+  returnToVersionToRevert(context)
   const { log, lineage, running } = state
   if (lineage === undefined) return
   const target = rollbackTargetOf(state, running)
@@ -326,6 +333,25 @@ function beginRevert(context: StepContext, repair: number): void {
   // Reset the restart delay of a crash loop, because the rollback needs a running host.
   resetCrashCounts(context)
   setPhase(context, running, 'rollingBack', { cause })
+}
+
+/**
+ * Leaves the versions that have followed the reverted one without changing the class, such as updates of Instar. The revert supersedes
+ * them too. Only the version number changes, and an installed update stays installed.
+ */
+function returnToVersionToRevert(context: StepContext): void {
+  const { state, now } = context
+  const { lineage, running, versions } = state
+  if (lineage === undefined) return
+  const reverted = findVersionToRevert(state, lineage)
+  if (reverted === running) return
+  // An upgrade through several versions leaves no record of the versions in between.
+  if (!versions.has(reverted)) versions.set(reverted, createVersionProgress(reverted, 'retired', now.wallMs))
+  setPhase(context, reverted, 'committed')
+  lowerRunningVersion(context, lineage, reverted)
+  for (const { version } of versions.values())
+    if (version > reverted && version <= running) setPhase(context, version, 'superseded')
+  refreshPeerLineage(state)
 }
 
 /**

@@ -113,6 +113,17 @@ export function rollbackTargetOf({ versions, joinedAt, walk }: Readonly<PeerStat
   return joinedAt
 }
 
+/**
+ * Returns the version that a revert must roll back: the newest one that has changed this peer's class. The running version can be a later
+ * one, such as an update of Instar.
+ */
+export function findVersionToRevert(state: Readonly<PeerState>, lineage: ClassLineage): number {
+  let version = state.running
+  while (version > state.joinedAt && findClassUpgrade(state.log, lineage, version) === undefined)
+    version = rollbackTargetOf(state, version)
+  return version
+}
+
 /** The lowest version that this peer can still run. During a trial, this is the version that the peer would roll back to (§13). */
 export function lowestRunnableVersion(state: Readonly<PeerState>): number {
   const phase = state.versions.get(state.running)?.phase
@@ -144,7 +155,7 @@ export function adoptTrustedHistory(context: StepContext): void {
 }
 
 /** Lowers the running version number. The object stays the same, because the abandoned versions did not change its class. */
-function lowerRunningVersion(context: StepContext, { since, className }: ClassLineage, version: number): void {
+export function lowerRunningVersion(context: StepContext, { since, className }: ClassLineage, version: number): void {
   const { state, entries } = context
   const chainId = chainIdPrefixOf(state.log, version) ?? ''
   if (version < state.joinedAt) {

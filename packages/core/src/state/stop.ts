@@ -14,7 +14,12 @@ import {
   type PolicyOverrides,
   stripFullStop
 } from '@instar/formats'
-import { findHistoryConflict, findRemovedFeatureNeededByVersion, rollbackTargetOf } from './history.js'
+import {
+  findHistoryConflict,
+  findRemovedFeatureNeededByVersion,
+  findVersionToRevert,
+  rollbackTargetOf
+} from './history.js'
 import { isCheckWaivedByOperator, type Halt, type OperatorHold, type PeerState } from './state.js'
 import {
   findSupersedingVersionInOwnChannel,
@@ -170,22 +175,23 @@ interface SnapshotRevert {
 export function findSnapshotRevert(state: Readonly<PeerState>, repair: number): SnapshotRevert | undefined {
   const { log, lineage, running, oldStates, versions } = state
   if (log[repair - 1]?.descriptor.reverts !== 'snapshot' || lineage === undefined) return undefined
+  const reverted = findVersionToRevert(state, lineage)
   if (
-    running === state.joinedAt ||
+    reverted === state.joinedAt ||
     isVersionOfOtherChannel(state, repair) ||
-    !isRepairUnreachable(log, lineage, running, repair)
+    ![running, reverted].every(each => isRepairUnreachable(log, lineage, each, repair))
   )
     return undefined
-  const upgrade = findClassUpgrade(log, lineage, running)
+  const upgrade = findClassUpgrade(log, lineage, reverted)
   if (upgrade === undefined || !isRevertibleToSnapshot(upgrade)) return undefined
-  const target = rollbackTargetOf(state, running)
-  if (findRemovedFeatureNeededByVersion(state, running, target) !== undefined) return undefined
+  const target = rollbackTargetOf(state, reverted)
+  if (findRemovedFeatureNeededByVersion(state, reverted, target) !== undefined) return undefined
   const isApproved = isCheckWaivedByOperator(versions.get(repair), 'question')
   const { codeVersion } = classAtVersion(log, lineage, target)
   const hasSnapshot = oldStates?.some(each => each.version === codeVersion)
-  const effect = `it returns to the data from before version ${running}, and sets all newer writes aside`
+  const effect = `it returns to the data from before version ${reverted}, and sets all newer writes aside`
   const wait = isApproved ? '' : `; \`instar peer approve ${repair}\` allows that`
-  const reason = hasSnapshot === false ? `this peer has no snapshot from before version ${running}` : effect + wait
+  const reason = hasSnapshot === false ? `this peer has no snapshot from before version ${reverted}` : effect + wait
   return { isApproved, hasSnapshot, effect, reason }
 }
 

@@ -6,6 +6,8 @@ import {
   findInstarUpdate,
   findStateLayoutVersion,
   formatCount,
+  formatShortPeerIds,
+  isLaterRelease,
   isRevertibleToSnapshot,
   isRevertibleToVersion,
   isSameJson,
@@ -44,8 +46,6 @@ export const revertDataChoiceDescriptions = {
     'returns to the data from before the upgrade and sets all newer writes aside, at each peer whose operator approves'
 }
 export type RevertDataChoice = keyof typeof revertDataChoiceDescriptions
-
-const acrossUpdateReason = 'no peer rolls its data back across an update of Instar'
 
 /** The author's options for `instar revert`. */
 export interface RevertChoices extends Omit<ReleaseSettings, 'title'> {
@@ -93,7 +93,7 @@ export function findRevertTarget(
     throw createBadInputError(
       `There is nothing to revert, because version ${version} is ${version === 1 ? 'the first version' : 'already a revert'}: publish other code with instar release.`
     )
-  if (on !== undefined) assertRevertChoicePossible(on, log, place, members)
+  if (on !== undefined) assertRevertChoicePossible(on, log, place)
   return { version, channel, place }
 }
 
@@ -130,8 +130,7 @@ export async function draftRevert(
     classesAtVersion(log, running).get(first.class)?.program === undefined
       ? 'reverse transform and no twin that is still served'
       : 'reverse migration'
-  const cause = findInstarUpdate(log, running) === undefined ? `it has no ${lacks}` : acrossUpdateReason
-  const error = `Version ${findLastServiceVersionUpTo(log, running)} stays at ${formatCount(kept.length, 'peer')}, such as ${shortenPeerId(peer)}: its state may have another layout, and ${cause}`
+  const error = `Version ${findLastServiceVersionUpTo(log, running)} stays at ${formatCount(kept.length, 'peer')}, such as ${shortenPeerId(peer)}: its state may have another layout, and it has no ${lacks}`
   const offers = listRevertDataChoices(log, first.class, running, place).map(
     on => `instar revert --on ${on} ${revertDataChoiceDescriptions[on]}.`
   )
@@ -184,22 +183,12 @@ function listRevertDataChoices(
   if (now?.program === undefined || !hasCodeToRevert(log, name, version, place)) return []
   const works = {
     current: good?.program !== undefined && good.contract === now.contract,
-    snapshot: isRevertibleToSnapshot(now) && findInstarUpdate(log, version) === undefined
+    snapshot: isRevertibleToSnapshot(now)
   }
   return (['current', 'snapshot'] as const).filter(way => works[way])
 }
 
-function assertRevertChoicePossible(
-  on: RevertDataChoice,
-  log: VersionLog,
-  place: ReleaseAncestry,
-  members: readonly PeerProgress[]
-): void {
-  const upgraded = members.filter(each => each.reachable && each.running > place.mainBase)
-  if (on === 'snapshot' && upgraded.some(each => findInstarUpdate(log, each.running) !== undefined))
-    throw createBadInputError(
-      `--on snapshot does not work, because ${acrossUpdateReason}: run instar revert without --on.`
-    )
+function assertRevertChoicePossible(on: RevertDataChoice, log: VersionLog, place: ReleaseAncestry): void {
   for (const version of place.supersedes)
     for (const name of classesAtVersion(log, version).keys())
       if (listRevertDataChoices(log, name, version, place).includes(on)) return
@@ -212,12 +201,11 @@ function assertRevertChoicePossible(
 
 function canRevertPeer(log: VersionLog, { class: name, running, served }: PeerProgress, mainBase: number): boolean {
   if (findStateLayoutVersion(log, name, running) === findStateLayoutVersion(log, name, mainBase)) return true
-  if (findInstarUpdate(log, running) !== undefined) return false
   const upgrade = classesAtVersion(log, running).get(name)
   return (
     upgrade !== undefined &&
     isRevertibleToVersion(log, upgrade, running, mainBase) &&
-    (upgrade.past !== 'twin' || served?.[0] !== running)
+    (upgrade.past !== 'twin' || (served?.[0] ?? 0) < findLastServiceVersionUpTo(log, running))
   )
 }
 
@@ -254,7 +242,7 @@ async function draftPreviousCode(
   choices: RevertChoices,
   context: PlannerContext
 ): Promise<ReleaseDraft> {
-  const { log } = context
+  const { log, status } = context
   const { on } = choices
   const modules = await loadPreviousModules(context, place, on)
   const built = await draftUpgrade({
@@ -293,5 +281,21 @@ async function draftPreviousCode(
     hints.push(
       `This revert ${revertDataChoiceDescriptions[on]}${on === 'snapshot' ? ` with instar peer approve ${built.descriptor.version}` : ''}.`
     )
-  return { ...built, hints: [...hints, ...describePredictedMigrationSteps(built.log, context.status)] }
+  hints.push(...describeMembersBehindUpdate(built.log, status), ...describePredictedMigrationSteps(built.log, status))
+  return { ...built, hints }
+}
+
+/** Instar 0.5.0 rolls back only the version that it runs. So it cannot follow a revert once it has passed a later update of Instar. */
+function describeMembersBehindUpdate(log: VersionLog, status: PlannerContext['status']): string[] {
+  const { withoutUpgradeFrom = [] } = versionEntryOf(log, log.length).descriptor
+  const stuck = listServiceMembers(status).filter(
+    ({ instar, running }) =>
+      isLaterRelease('0.6.0', instar) &&
+      withoutUpgradeFrom.includes(running) &&
+      findInstarUpdate(log, running) !== undefined
+  )
+  if (stuck.length === 0) return []
+  return [
+    `Instar 0.5.0 cannot roll back across an update of Instar, so the revert waits for an update at ${formatShortPeerIds(stuck.map(each => each.peer))}.`
+  ]
 }

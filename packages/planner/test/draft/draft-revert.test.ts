@@ -84,12 +84,7 @@ describe('a revert', () => {
       [{ program: { replicated: true } }, programRelease],
       { on: 'snapshot' }
     ],
-    ['was not released with --back none', [programRelease, { back: 'none' }], { on: 'snapshot' }],
-    [
-      'no peer rolls its data back across an update of Instar',
-      [programRelease, programRelease, update()],
-      { on: 'snapshot', peers: [peerAt(2), peerAt(3)] }
-    ]
+    ['was not released with --back none', [programRelease, { back: 'none' }], { on: 'snapshot' }]
   ])('is refused: %s', async (message, versions, options) => {
     await expect(revert(versions, options)).rejects.toThrow(message)
   })
@@ -128,6 +123,16 @@ describe('a revert', () => {
     })
   })
 
+  it.each<[string, VersionSpec[], Options]>([
+    ['a reverse transform', [firstVersion, reversible], {}],
+    ['a snapshot', [programRelease, programRelease], { on: 'snapshot' }]
+  ])('uses %s after an update of Instar, and names the members that cannot', async (_, versions, options) => {
+    const peers = [peerAt(3, { instar: '0.6.0' }), peerAt(3), peerAt(2)]
+    const { descriptor, hints } = await draft([...versions, update()], { ...options, peers })
+    expect(descriptor.withoutUpgradeFrom).toEqual([3, 2])
+    expect(hints).toContainEqual(expect.stringMatching(/waits for an update at …ben\.$/))
+  })
+
   it('is only for the channel of the bad release', async () => {
     expect(
       (await draft([firstVersion, beta(1)], { channel: 'beta', peers: [betaPeerAt(2)] })).descriptor.channels
@@ -140,7 +145,9 @@ describe('a revert', () => {
     ['a reverse transform', reversible, 'the tags'],
     ['a twin', twin('b'), 'any data that only version 2 can store']
   ])('lets peers roll back by %s, and says what that loses', async (_, bad, loses) => {
-    expect(await draft([firstVersion, bad, update()], { peers: [peerAt(2), peerAt(3)] })).toMatchObject({
+    expect(
+      await draft([firstVersion, bad, update()], { peers: [peerAt(2), peerAt(3, { instar: '0.6.0' })] })
+    ).toMatchObject({
       descriptor: { withoutUpgradeFrom: [3, 2] },
       hints: [expect.stringContaining(`Peers that have committed version 2 roll back. A rollback loses ${loses}.`)]
     })
@@ -176,11 +183,11 @@ describe('a revert', () => {
       /^instar revert --on snapshot [^.]*\.$/
     ],
     [
-      'an update of Instar',
-      [programRelease, reversible, update()],
-      {},
-      'no peer rolls its data back',
-      /^instar revert --on current [^.]*\.$/
+      'a twin that was retired before an update of Instar',
+      [firstVersion, twin('b'), update()],
+      { peers: [peerAt(3, { served: [2, 3] })] },
+      'it has no reverse transform',
+      /^Write an upgrade/
     ]
   ])('cannot pass %s, and says what the author can do', async (_, versions, options, cause, next) => {
     expect(await revert(versions, options)).toEqual({

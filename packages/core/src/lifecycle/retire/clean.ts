@@ -32,7 +32,12 @@ import { allocateEffectId, createVersionProgress, setPhase, type StepContext } f
 import { listNeededInstarBundles } from '../../hosting/instar-releases.js'
 import { findMemberFurthestBehind, hasService, listAdmittedPeers } from '../../roster/entry.js'
 import { listPlanBundles } from '../../hosting/goal.js'
-import { lowestRunnableVersion, refreshPeerLineage, rollbackTargetOf } from '../../state/history.js'
+import {
+  findVersionToRevert,
+  lowestRunnableVersion,
+  refreshPeerLineage,
+  rollbackTargetOf
+} from '../../state/history.js'
 import { runsStandalone } from '../join.js'
 import { followedChannel, isVersionOfOtherChannel } from '../../state/upgrade-path.js'
 import { effectivePolicy, setHoldOnAllVersions } from '../../state/policy.js'
@@ -258,12 +263,13 @@ interface NeededVersion {
 }
 
 function listVersionsNeededLocally(state: Readonly<PeerState>): [NeededVersion, ...NeededVersion[]] {
-  const { running, lowest, host, joinedAt } = state
+  const { running, lowest, host, joinedAt, lineage } = state
+  const changed = lineage === undefined ? running : findVersionToRevert(state, lineage)
   const floor = (version: number, because: string): NeededVersion => ({ version, because })
   return [
     floor(running, `this peer runs version ${running}`),
     floor(lowest, `this peer serves calls of version ${lowest}`),
-    ...(running > joinedAt ? [rollbackTargetOf(state, running)] : []).map(each =>
+    ...(changed > joinedAt ? [rollbackTargetOf(state, changed)] : []).map(each =>
       floor(each, `version ${each} is the previous version of this peer`)
     ),
     ...[host.goal, host.switching?.goal].flatMap(goal =>
