@@ -15,7 +15,9 @@ export const clone = join(import.meta.dirname, '../..')
 const stops = new Map<string, () => Promise<unknown>>()
 const waitTimeoutMs = 240_000
 /** The main module of a release can import these. */
-const classFiles = ['tally.ts', 'courier.ts', 'courier-twin.ts']
+const classFiles = ['tally', 'courier', 'courier-twin', 'letters', 'letters-stored', 'letters-collections'].map(
+  name => `${name}.ts`
+)
 
 /** Stops all peers that any installation has started. */
 export async function stopPeers(): Promise<void> {

@@ -1,10 +1,12 @@
 // Three peers from the server archive of the last release take this build from the old command, while callers check each response. The
 // first update is halted in its trial, and the second one commits.
 
+import { spawn } from 'node:child_process'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { createInterface } from 'node:readline'
 import { instarVersion } from '@instar/formats'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { reserveFreePort } from '../fixtures/free-port.js'
 import { needs } from '../fixtures/needs.js'
 import type { Installation } from './installation.js'
@@ -17,80 +19,127 @@ const peers = ['peer-1', 'peer-2', 'peer-3'] as const
 const [first] = peers
 const patiently = { timeout: 240_000, interval: 1000 }
 
+/** The name of a letter's text, by the version that introduces it. */
+const textFields = { 1: 'text', 2: 'body', 8: 'message' }
+type LettersVersion = keyof typeof textFields
+
 describe(
   'three peers of the last release lose nothing in a halted and a committed update',
   { timeout: 2_400_000 },
   () => {
-    test('a twin keeps both versions equal, and each queued call arrives once', async ({ annotate }) => {
+    test('a class keeps its letters and an open tab, and then uses the new features', async ({ annotate }) => {
       const network = await startNetwork({
-        create: (by, peer, options) => by.create(peer, "export { default } from './courier.js'", options)
+        create: (by, peer, options) => by.create(peer, "export { default } from './letters.js'", options)
       })
       const { last, current, ports } = network
-      // This member stays on the last release. The calls to it wait in the outboxes while it is away.
+      // This member has not opted in to updates. The letters to it wait in the outboxes while it is away.
       const [away, awayOptions] = ['peer-4', await listenOption()]
       await last.start(away, await last.ticket(first), awayOptions)
       const findId = async (peer: string) =>
         (await last.until(peer, 'knows all members', status => status.peerCounts.admitted === 3)).peer
-      const [awayId, ...ids] = await Promise.all([away, ...peers].map(findId))
+      const [awayId, ...ids] = (await Promise.all([away, ...peers].map(findId))) as [string, string, ...string[]]
 
-      // Each write queues a call to the next peer. After the twin, the writes alternate between both versions, which must count alike.
-      let hasTwin = false
+      // Each peer sends letters to the next one. The callers alternate between version 1 and `newest`, which must count alike.
+      let newest: LettersVersion = 1
       const checkWrites = keepWriting(
         {
           write(i, count) {
-            const [path, version] = hasTwin && count % 2 === 0 ? ['/post', '2'] : ['/send', '1']
-            return [path, [ids[(i + 1) % 3]], { 'instar-version': version }]
+            const version = count % 2 === 0 ? newest : 1
+            return ['/send', [ids[(i + 1) % 3], toLetter(count + 1, version)], { 'instar-version': `${version}` }]
           },
           countIn: response => response
         },
         ports
       )
+      const readTab = openTab(last, ports[1]!, ids[0])
+      async function checkCallers(): Promise<void> {
+        const [count] = await checkWrites()
+        await vi.waitUntil(() => (readTab().at(-1)?.number ?? 0) >= count!, patiently)
+      }
+
       let queuedCount = 0
       async function queueForAway(pendingCount: number): Promise<void> {
-        queuedCount++
-        for (const [i, peer] of peers.entries()) {
-          expect(await callAtVersion1(ports[i]!, 'send', awayId!)).toBe(queuedCount)
-          const listed = await last.run(peer, 'service', 'outbox', '--to', awayId!, '--json')
+        const letter = toLetter(++queuedCount, newest)
+        for (const port of ports) expect(await post(port, newest, 'send', awayId, letter)).toBe(queuedCount)
+        for (const peer of peers) {
+          const listed = await last.run(peer, 'service', 'outbox', '--to', awayId, '--json')
           expect((JSON.parse(listed) as { calls: unknown[] }).calls).toHaveLength(pendingCount)
         }
       }
-      async function deliverToAway(): Promise<void> {
-        await last.start(away, undefined, awayOptions)
+      async function expectLettersAtAway(version: LettersVersion): Promise<void> {
         for (const id of ids)
           await expect
             .poll(() => last.call(away, 'received', JSON.stringify(id)), patiently)
-            .toEqual(numbersUpTo(queuedCount))
+            .toEqual(listLetters(queuedCount, version))
       }
 
-      await checkWrites()
-      await last.release(first, 2, "export { default } from './courier-twin.js'")
+      await checkCallers()
+      await last.release(first, 2, "export { default } from './letters-stored.js'")
       await network.allReach(2, 'committed', lastRelease)
-      hasTwin = true
       await last.committed(away, 2)
+      newest = 2
       await last.run(away, 'peer', 'stop')
       await queueForAway(1)
-      await checkWrites()
+      await checkCallers()
 
-      // The last release delivers the calls that this build has kept or queued, and then the other way round.
-      await network.haltUpdate(3, checkWrites, () => queueForAway(2))
-      await deliverToAway()
+      // The last release delivers the letters that this build has kept or queued in its trial.
+      await network.haltUpdate(3, checkCallers, () => queueForAway(2))
+      await last.start(away, undefined, awayOptions)
+      await expectLettersAtAway(2)
       await last.run(away, 'peer', 'stop')
       await queueForAway(1)
-      await network.commitUpdate(4, checkWrites)
+      await network.commitUpdate(4, checkCallers)
       await queueForAway(2)
-      await deliverToAway()
 
-      await current.release(first, 5, "export { posterClass as default } from './courier-twin.js'")
+      // This build reverts with the reverse transform that the last release has derived. Both releases have queued letters of version 2.
+      newest = 1
+      await checkCallers()
+      expect(await current.sign(first, 'revert', ...atOnce, '--no-wait')).toContain(`waits for an update at ${away}`)
+      await network.allReach(2, 'superseded', instarVersion)
+      await checkCallers()
+      await queueForAway(3)
+
+      // The last release cannot roll back across an update. Its member keeps version 2, gets all letters, and reverts after its own update.
+      await last.start(away, undefined, [...awayOptions, ...selfUpdateOptions])
+      await expectLettersAtAway(2)
+      await last.until(away, 'reports the revert', ({ problems }) => problems.join().includes('5 has no upgrade'))
       await network.allReach(5, 'committed', instarVersion)
+      await network.commitUpdate(6, checkCallers)
+      await last.reaches(away, 5, 'committed', instarVersion)
+      await expectLettersAtAway(1)
+
+      const late = 'peer-5'
+      await last.start(late, await last.ticket(first))
+      await current.release(first, 7, "export { adopted as default } from './letters-collections.js'")
+      await network.allReach(7, 'committed', instarVersion)
+      await checkCallers()
+      await current.release(first, 8, "export { default } from './letters-collections.js'")
+      await network.allReach(8, 'committed', instarVersion)
+      newest = 8
+      await checkCallers()
+
+      // A member of the last release waits before the collections, and still gets letters in the form of its own version.
+      const waiting = await last.until(late, 'knows all versions', status => status.newest === 8)
+      expect(waiting).toMatchObject({ instar: lastRelease, running: { version: 6 } })
+      expect(waiting.problems.join()).toContain('Version 7 needs Instar')
+      await post(ports[0]!, 8, 'send', waiting.peer, toLetter(1, 8))
+      await expect.poll(() => last.call(late, 'received', JSON.stringify(ids[0])), patiently).toEqual(listLetters(1, 1))
+
       const counts = await checkWrites()
-      for (const [i, id] of ids.entries()) {
-        const read = async () => (await callAtVersion1(ports[(i + 1) % 3]!, 'received', id)) as number[]
-        await expect.poll(async () => (await read()).length, patiently).toBeGreaterThanOrEqual(counts[i]!)
-        const numbers = await read()
-        expect(numbers).toEqual(numbersUpTo(numbers.length))
-      }
-      await network.expectHealthy()
-      await annotate(`checked writes: ${counts.join(', ')}`)
+      for (const [i, id] of ids.entries())
+        for (const version of [1, 8] as const) {
+          const read = async () => (await post(ports[(i + 1) % 3]!, version, 'received', id)) as unknown[]
+          await expect.poll(async () => (await read()).length, patiently).toBeGreaterThanOrEqual(counts[i]!)
+          const letters = await read()
+          expect(letters).toEqual(listLetters(letters.length, version))
+        }
+      const seen = readTab()
+      const numbers = seen.map(each => each.number)
+      expect(seen).toEqual(numbers.toSorted((a, b) => a - b).map(number => toLetter(number, 1)))
+      await network.expectHealthy(/^Version 7 waits at .* needs Instar/)
+      for (const peer of [away, late])
+        expect(await readFile(join(network.home, peer, 'log'), 'utf8')).not.toContain('banned')
+      await annotate(`checked writes: ${counts.join(', ')}; letters in the tab: ${seen.length}`)
     })
 
     test('a program runs each step once', async ({ annotate }) => {
@@ -173,9 +222,10 @@ async function startNetwork(service: Pick<typeof notesProgram, 'create'>) {
     await checkWrites()
   }
 
-  async function expectHealthy(): Promise<void> {
+  /** Expects that no peer has banned another, and that no peer has a problem except the `expected` one. */
+  async function expectHealthy(expected?: RegExp): Promise<void> {
     for (const peer of peers) {
-      await last.until(peer, 'has no problem', ({ problems }) => problems.length === 0)
+      await last.until(peer, 'has no problem', ({ problems }) => problems.every(each => expected?.test(each)))
       expect(await readFile(join(home, peer, 'log'), 'utf8')).not.toContain('banned')
     }
   }
@@ -197,12 +247,39 @@ async function releaseSteps(by: Installation, version: number, ...steps: string[
   await by.sign(first, 'release', folder, '--migrations', 'steps', ...atOnce, '--no-wait')
 }
 
-async function callAtVersion1(port: number, method: string, argument: string): Promise<unknown> {
-  const headers = { 'content-type': 'application/json', 'instar-version': '1' }
-  const request = { method: 'POST', headers, body: JSON.stringify([argument]) }
+async function post(port: number, version: number, method: string, ...args: unknown[]): Promise<unknown> {
+  const headers = { 'content-type': 'application/json', 'instar-version': `${version}` }
+  const request = { method: 'POST', headers, body: JSON.stringify(args) }
   return (await fetch(`http://127.0.0.1:${port}/${method}`, request)).json()
 }
 
-function numbersUpTo(last: number): number[] {
-  return Array.from({ length: last }, (_, i) => i + 1)
+function toLetter(number: number, version: LettersVersion): object {
+  return { number, [textFields[version]]: `letter ${number}` }
+}
+
+function listLetters(count: number, version: LettersVersion): object[] {
+  return Array.from({ length: count }, (_, i) => toLetter(i + 1, version))
+}
+
+/**
+ * Watches the newest letter from `sender` as a page of version 1 does: with the web client of the installation that has built version 1,
+ * over server-sent events. The page is never reloaded, and names its contract only by the methods and types.
+ *
+ * @returns a function that lists the letters which the page has shown. It throws once the subscription has ended
+ */
+function openTab({ home }: Installation, port: number, sender: string): () => Array<{ number: number }> {
+  const page = `import { createClient } from '@instar/client/fetch'
+    import { contract } from './letters.ts'
+    const letters = createClient(contract, { url: 'http://127.0.0.1:${port}' })
+    for await (const { value } of letters.newest.watch(['${sender}'])) if (value) console.log(JSON.stringify(value))`
+  const tab = spawn(process.execPath, ['--input-type=module', '--eval', page], { cwd: join(home, 'source-1') })
+  onTestFinished(() => void tab.kill())
+  const seen: Array<{ number: number }> = []
+  let errors = ''
+  createInterface(tab.stdout).on('line', line => seen.push(JSON.parse(line) as { number: number }))
+  tab.stderr.on('data', data => (errors += String(data)))
+  return () => {
+    if (tab.exitCode !== null) throw new Error(`The tab's subscription has ended: ${errors}`)
+    return [...seen]
+  }
 }
