@@ -17,6 +17,7 @@ import {
   lastRelease,
   releasedArchive
 } from './last-release.js'
+import { newFeatures } from './new-features.js'
 import { createNewerAuthor } from './newer-author.js'
 import { atOnce, createNotes, notesExample, notesFolder } from './notes.js'
 import { unknownFieldOptions } from './novelty.js'
@@ -184,6 +185,18 @@ describe('the last release delivers this build', { timeout }, () => {
 })
 
 describe('a member of the last release beside a version that it cannot read', { timeout }, () => {
+  test.for(Object.entries(newFeatures))('it waits before a release with %s', async ([, feature]) => {
+    const { last, current } = await createInstallations()
+    await feature.create(current, a)
+    await last.start(b, await current.ticket(a), runsPrograms)
+    await feature.release(current, a)
+    const status = await last.until(b, 'asks for an update', ({ problems }) =>
+      problems.join().includes('Version 2 needs Instar >=0.6.0')
+    )
+    expect(status).toMatchObject({ running: { version: 1 }, served: [1, 1], peerCounts: { connected: 1 } })
+    await expectNoBans(last, [a, b])
+  })
+
   test('the plan names it, it bans no peer, obeys halts, and takes an update behind that version', async () => {
     const { home, last } = await createInstallations()
     const current = await install(await archiveWithUnknownFields(), home)
@@ -356,6 +369,22 @@ describe('the last release and this build, installed by hand', { timeout }, () =
     // The document also has the mark of the first peer.
     await current.sign('one', 'member', 'revoke', vendor.peer)
     await last.until('old', 'obeys', status => status.peerCounts.admitted === 1)
+  })
+
+  test('this build keeps both versions equal in a twin that the last release has built', async () => {
+    const { last, current } = await createInstallations()
+    await last.create(a, "export { default } from './courier.js'")
+    await last.release(a, 2, "export { default } from './courier-twin.js'")
+    const self = JSON.stringify((await last.committed(a, 2)).peer)
+    expect(await last.call(a, 'post', self, '--at-version', '2')).toBe(1)
+    await last.run(a, 'peer', 'stop')
+    await current.start(a)
+    expect(await current.call(a, 'send', self, '--at-version', '1')).toBe(2)
+    expect(await current.call(a, 'post', self, '--at-version', '2')).toBe(3)
+    for (const version of ['1', '2'])
+      await expect
+        .poll(() => current.call(a, 'received', self, '--at-version', version), { timeout: 240_000, interval: 1000 })
+        .toEqual([1, 2, 3])
   })
 
   test("take over each other's program, even during a trial", async () => {
