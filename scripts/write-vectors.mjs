@@ -1,5 +1,5 @@
-// Writes the test vectors of this release to test/releases/vectors/<release>/: the data directories and keys of two networks, and wire
-// messages. One network has a class. The other is private, and has a program with channels.
+// Writes the test vectors of this release to test/releases/vectors/<release>/: the data directories and keys of three networks, and wire
+// messages. The first network has a class. The second is private, and has a program with channels. The third has a class with collections.
 // Run it as the last step of a release. The commit that adds its files is that release. The keys protect nothing.
 //
 //   npm run vectors [-- <another folder>]
@@ -30,22 +30,31 @@ import { encodeRollCall } from '../packages/network/dist/liveness/roll-call-stre
 import { encodeConnectionLabel } from '../packages/gateway/dist/members/connection-label.js'
 import { encodeCallHeader } from '../packages/rpc/dist/call/call-header.js'
 import { encodeCallError } from '../packages/rpc/dist/call/call-error-codec.js'
+import { encodeEnvelope } from '../packages/topics/dist/envelope.js'
 import { writeImage } from '../test/fixtures/images.ts'
 import { clone, Installation, stopPeers } from '../test/releases/installation.ts'
 import { contentOf } from '../test/releases/messages.ts'
+import { newFeatures } from '../test/releases/new-features.ts'
 import { atOnce, createNotes, notesFolder, writeGrpcRelease } from '../test/releases/notes.ts'
 
 const home = mkdtempSync(join(tmpdir(), 'instar-vectors-'))
 try {
   const first = await runClass(new Installation(clone, home))
-  mkdirSync(join(home, 'private'))
-  const second = await runPrivateProgram(new Installation(clone, join(home, 'private')))
+  const second = await runPrivateProgram(installInFolder('private'))
   await stopPeers()
-  const messages = [...first.messages, ...second.messages]
-  write({ writtenAt: new Date().toISOString(), ...first, privateNetwork: second.network, messages })
+  const third = await runCollections(installInFolder('letters'))
+  await stopPeers()
+  const messages = [...first.messages, ...second.messages, ...third.messages, ...(await releaseNewFeatures())]
+  const further = { privateNetwork: second.network, letters: third.letters }
+  write({ writtenAt: new Date().toISOString(), ...first, ...further, messages })
 } finally {
   await stopPeers()
   rmSync(home, { recursive: true, force: true })
+}
+
+function installInFolder(name) {
+  mkdirSync(join(home, name))
+  return new Installation(clone, join(home, name))
 }
 
 async function runClass(instar) {
@@ -120,6 +129,46 @@ async function runPrivateProgram(instar) {
   return { network, messages: messages.map(each => ({ ...each, network })) }
 }
 
+/**
+ * The sender commits the renaming of a field, so it has an unfinished conversion and a checkpoint. It also has a timer and a queued call,
+ * which the upgrade has converted. The receiver is away, and still has version 1.
+ */
+async function runCollections(instar) {
+  await instar.create('sender', "export { adopted as default } from './letters-collections.js'")
+  await instar.start('receiver', await instar.ticket('sender'))
+  const findId = async peer => (await instar.until(peer, 'has met', ({ peerCounts }) => peerCounts.admitted === 1)).peer
+  const [sender, receiver] = [await findId('sender'), await findId('receiver')]
+  await instar.run('receiver', 'peer', 'stop')
+  const call = (method, ...args) => instar.call('sender', method, ...args.map(each => JSON.stringify(each)))
+  await call('receive', 'friend', { number: 1, text: 'old form' })
+  await call('send', receiver, { number: 1, text: 'queued' })
+  await call('remind', { number: 1, text: 'due' })
+  await instar.release('sender', 2, "export { default } from './letters-collections.js'")
+  await instar.reaches('sender', 2, 'waiting')
+  await instar.run('sender', 'peer', 'approve', '2', '--now')
+  const { network } = await instar.committed('sender', 2)
+  await call('receive', 'friend', { number: 2, message: 'new form' })
+  return { letters: { network, sender }, messages: await described(network, await descriptorsAt(instar, 'sender')) }
+}
+
+/** Returns the descriptors of releases that use the newest features. */
+async function releaseNewFeatures() {
+  const descriptors = []
+  for (const [i, feature] of Object.values(newFeatures).entries()) {
+    const instar = installInFolder(`feature-${i}`)
+    await feature.create(instar, 'author')
+    await feature.release(instar, 'author')
+    descriptors.push((await descriptorsAt(instar, 'author')).at(-1))
+    await stopPeers()
+  }
+  return described(undefined, descriptors)
+}
+
+async function descriptorsAt(instar, peer) {
+  const control = createControlClient(await readControlApiAccess(join(instar.home, peer)))
+  return (await control.trustDocuments()).descriptors.map(each => ['descriptor', each])
+}
+
 /** Returns each message with what this release reads in it. */
 function described(network, messages) {
   return Promise.all(
@@ -166,6 +215,7 @@ async function messagesOf({ network, peer, addresses, running: { version, chainI
       encodeHello({ format: { min: 1, max: 1 }, network, role: 'client', versions: [], instar: instarVersion })
     ],
     ['call', encodeCallHeader({ ...call, session: 'ab'.repeat(16), seq: 9, doneBelow: 4 })],
+    ['topicEnvelope', encodeEnvelope({ version: 258, encoded: Buffer.from('{}') }, 1)],
     ['value', encodeValue([42, 'text', { at: new Date(0), bytes: new Uint8Array(3) }])],
     ['failure', encodeCallError(new CallError('Retired', { message: 'gone', executed: 'no', served: [2, 2] }))]
   ]
@@ -209,6 +259,7 @@ function withOptionalFields(envelope) {
 function write(facts) {
   const options = ['--owner=0', '--group=0', '--numeric-owner', '--exclude=log', '--exclude=LOG*']
   const folders = ['keys', 'one', 'two', 'private/keys', 'private/vendor', 'private/customer']
+  folders.push('letters/keys', 'letters/sender', 'letters/receiver')
   const tar = execFileSync('tar', ['--create', ...options, ...folders], { cwd: home, maxBuffer: 2 ** 24 })
   const json = `${JSON.stringify(facts, undefined, 2)}\n`
   for (const path of [basename(home), `${clone}/`])

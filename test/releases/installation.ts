@@ -3,7 +3,7 @@
 
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { copyFile, mkdir, symlink, writeFile } from 'node:fs/promises'
+import { copyFile, cp, mkdir, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
@@ -148,6 +148,8 @@ export class Installation {
     await mkdir(project)
     await symlink(join(this.#folder, 'node_modules'), join(project, 'node_modules'))
     for (const name of classFiles) await copyFile(join(import.meta.dirname, name), join(project, name))
+    // A module that defines a program can name this folder as its files.
+    await cp(join(clone, 'packages/examples/src/notes/v1'), join(project, 'notes'), { recursive: true })
     await writeFile(join(project, 'package.json'), '{ "name": "tally", "type": "module" }')
     await writeFile(join(project, 'main.ts'), `${main}\nexport const version = ${version}\n`)
     return join(project, 'main.ts')

@@ -14,6 +14,7 @@ import { parseConnectionLabel } from '../../packages/gateway/dist/members/connec
 import { decodeCallHeader } from '../../packages/rpc/dist/call/call-header.js'
 import { decodeCallError } from '../../packages/rpc/dist/call/call-error-codec.js'
 import { parseHello } from '../../packages/rpc/dist/hello/hello.js'
+import { decodeEnvelope } from '../../packages/topics/dist/envelope.js'
 
 const readers = {
   ticket: bytes => parseTicket(bytes.toString()),
@@ -31,6 +32,7 @@ const readers = {
   rollCall: bytes => accepted(decodeRollCall(bytes)),
   hello: bytes => accepted(parseHello(bytes)),
   call: bytes => decodeCallHeader(bytes, true),
+  topicEnvelope: bytes => decodeEnvelope(bytes, 1),
   value: bytes => decodeValue(bytes),
   failure: bytes => ({ code: decodeCallError(bytes).code, ...decodeCallError(bytes).detail })
 } satisfies Record<string, (bytes: Buffer, network: string) => unknown>

@@ -26,7 +26,7 @@ import { defineContract, defineProgram, get } from '@instar/simulator-runtime'
 import * as z from 'zod'
 const contract = defineContract('Notes', { list: get('/notes', z.array(z.object({ text: z.string() }))), ${topics} })
 const run = ['{node}', 'notes.mjs', '{data}/notes.db', '{port}']
-export default defineProgram(contract, { files: '../notes-1', run, ready: '/healthz' })`
+export default defineProgram(contract, { files: 'notes', run, ready: '/healthz' })`
 
 const notesWithTopic = defineNotes(
   "import { topic } from '@instar/topics'\nimport * as cbor from 'cborg'",
@@ -43,7 +43,7 @@ export const newFeatures: Readonly<Record<string, NewFeature>> = {
     release: (by, peer) => by.release(peer, 2, lettersWithPrice, 'manual', '--no-check')
   },
   'a topic': {
-    create: (by, peer) => notesFolder(by, 1).then(() => by.create(peer, defineNotes('', ''))),
+    create: (by, peer) => by.create(peer, defineNotes('', ''), ['--allow-programs']),
     release: (by, peer) => by.release(peer, 2, notesWithTopic, 'manual')
   },
   'declared rows': {

@@ -10,6 +10,7 @@ import { needs } from '../fixtures/needs.js'
 import { createHome, run } from './home.js'
 import { clone, Installation } from './installation.js'
 import { contentOf, type Message } from './messages.js'
+import { atOnce } from './notes.js'
 
 interface VectorMetadata {
   readonly writtenAt: string
@@ -17,6 +18,8 @@ interface VectorMetadata {
   readonly ticket: string
   /** The id of the network in the folder `private`. The vectors of 0.2.0 have no private network. */
   readonly privateNetwork?: string
+  /** The ids of the network in the folder `letters`, and of its peer `sender`. Absent before 0.6.0. */
+  readonly letters?: { readonly network: string; readonly sender: string }
   readonly messages: ReadonlyArray<Message & { readonly content: object }>
 }
 
@@ -93,5 +96,27 @@ export function testVectors(folder: string): void {
     expect(await (await fetch(new URL('/notes', customer.endpoints?.[0]?.listeners[0]))).json()).toMatchObject([
       { text: 'milk' }
     ])
+  })
+
+  // Collections are new in Instar 0.6.0.
+  if (/^0\.[345]\./.test(basename(folder))) return
+  test('an unfinished conversion keeps its entries, its timer and its queued call', needs('faketime'), async () => {
+    const { network, sender } = readVectorMetadata(folder).letters!
+    const instar = await daysLater(2, 'letters')
+    const patiently = { timeout: 60_000, interval: 500 }
+    const received = (peer: string, from: string, version: number) =>
+      instar.call(peer, 'received', JSON.stringify(from), '--at-version', `${version}`)
+    await instar.start('sender')
+    expect(await received('sender', 'friend', 2)).toMatchObject([{ message: 'old form' }, { message: 'new form' }])
+    await expect.poll(() => received('sender', 'timer', 2), patiently).toEqual([{ number: 1, message: 'due' }])
+
+    const { addresses } = await instar.committed('sender', 2)
+    await instar.start('receiver', encodeTicket({ network, addresses }))
+    await instar.committed('receiver', 2)
+    await expect.poll(() => received('receiver', sender, 2), patiently).toEqual([{ number: 1, message: 'queued' }])
+
+    await instar.sign('sender', 'revert', ...atOnce, '--no-wait')
+    await instar.committed('sender', 3)
+    expect(await received('sender', 'friend', 3)).toMatchObject([{ text: 'old form' }, { text: 'new form' }])
   })
 }
