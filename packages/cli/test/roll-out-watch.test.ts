@@ -13,7 +13,7 @@ test.each<[string, boolean, number, number, Partial<RollOut>]>([
   let nowMs = 0
   const watch = createRollOutPoller(2, () => nowMs)
   const client = {
-    rollOut: async () => ({ ...sampleRollOut, waves: [], ...(nowMs > 0 && change) }),
+    rollOut: async () => ({ ...sampleRollOut, ...(nowMs > 0 && change) }),
     wholeStatus: async () => ({ ...sampleStatus, peers: Array.from({ length }, () => sampleStatus.peers[0]!) })
   }
   await watch(client, false)

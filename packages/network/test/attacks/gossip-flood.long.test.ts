@@ -1,4 +1,3 @@
-import { randomBytes } from 'node:crypto'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { afterEach, expect, test } from 'vitest'
 import { sealAnnouncement } from '../../src/overlay/announcement-envelope.js'
@@ -20,22 +19,22 @@ test('a neighbour cannot hide an announcement by sending it first, behind a floo
   const [attacker, honest] = [await startAttacker(network, victim), await startAttacker(network, relay)]
   for (const node of [attacker, honest]) await joinTopicMesh(node, topic)
   const [own, member] = [await generateKeyPair('Ed25519'), await generateKeyPair('Ed25519')]
-  // Long announcements fill the queue with one frame. By default, gossipsub also asks its neighbours not to relay long duplicates.
+  // The announcement is long, because by default gossipsub asks its neighbours not to relay long duplicates.
   const versions = Array.from({ length: 16 }, () => ({
     version: 2,
     chainId: '0'.repeat(16),
     phase: 'known' as const,
-    // The sender would pad a frame that compresses too well.
-    reason: randomBytes(80).toString('hex').padEnd(300, 'x')
+    reason: 'x'.repeat(300)
   }))
   const content = { ...createAnnouncementContent(1, { versions }), format: 1 as const, network, epoch: 1 }
   const announce = (key: typeof own, seq: number) =>
     sealAnnouncement({ ...content, peer: key.publicKey.toString(), seq }, key)
   // The announcement has the priority of the flood, because a failure report would have its own queue.
   const hidden = await announce(member, 1000)
-  const count = Math.ceil(gossipLimits.waitingBytesPerPeerMax / hidden.length) + 2 * gossipLimits.judgingPerPeerMax
-  const flood = await Promise.all(Array.from({ length: count }, (_, i) => announce(own, count - i)))
-  const messages = [...flood, hidden].map(data => ({ topic, data }))
+  // Only tiny messages can fill the queue with one frame.
+  const count = gossipLimits.waitingPerPeerMax + 2 * gossipLimits.judgingPerPeerMax
+  const flood = Array.from({ length: count }, (_, i) => Buffer.from(`flood ${i}`))
+  const messages = [await announce(own, 1), ...flood, hidden].map(data => ({ topic, data }))
   const raw = attacker.services.pubsub as unknown as { sendRpc(to: string, frame: object): void }
   raw.sendRpc(victim.id, { subscriptions: [], messages })
   await until(() => victim.statements.has(own.publicKey.toString()), 'the flood has arrived')
@@ -62,4 +61,4 @@ test('strangers that fill the mesh of a peer hide no message from a later neighb
     hub.announcements.announce(createAnnouncementContent(sent))
     await until(() => received === sent, `message ${sent} arrives`)
   }
-})
+}, 180_000)

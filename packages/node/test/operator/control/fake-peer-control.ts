@@ -122,6 +122,7 @@ export const sampleRollOut: RollOut = {
   actions: [],
   commands: [],
   states: { waiting: 0, upgrading: 1, trial: 0, committed: 0, failed: 0, stopped: 0 },
+  waves: [],
   peers: [
     { peer: '12D3KooWother', class: 'Set', running: 1, state: 'upgrading', detail: 'copying', reachable: true, wave: 0 }
   ]
