@@ -19,7 +19,7 @@ export function defineLettersContract<Letter extends z.ZodType>(letter: Letter) 
   return defineContract('Letters', {
     /** Queues a letter to a peer, and returns how many letters this peer has sent there. */
     send: command(z.tuple([peer, letter]), z.int()),
-    /** Sets a timer that delivers a letter to this peer in a day, from the sender `timer`. */
+    /** Sets a timer that delivers a letter to this peer in two minutes, from the sender `timer`. */
     remind: command(z.tuple([letter]), z.void()),
     receive: command(z.tuple([peer, letter]), z.void()),
     /** Returns the letters from a peer, in the order of their arrival. */
@@ -48,7 +48,7 @@ export abstract class Letters<Letter> {
   }
 
   remind(letter: Letter): void {
-    this.ctx.setTimer('reminder', this.contract, { afterMs: 86_400_000 }).receive('timer', letter)
+    this.ctx.setTimer('reminder', this.contract, { afterMs: 120_000 }).receive('timer', letter)
   }
 
   async receive(sender: string, letter: Letter): Promise<void> {

@@ -102,8 +102,9 @@ export function testVectors(folder: string): void {
   if (/^0\.[345]\./.test(basename(folder))) return
   test('an unfinished conversion keeps its entries, its timer and its queued call', needs('faketime'), async () => {
     const { network, sender } = readVectorMetadata(folder).letters!
-    const instar = await daysLater(2, 'letters')
-    const patiently = { timeout: 60_000, interval: 500 }
+    const instar = await daysLater(0.01, 'letters')
+    // The host does not inherit the fake clock. So the timer of vectors that this build has just written may not be due yet.
+    const patiently = { timeout: 150_000, interval: 1000 }
     const received = (peer: string, from: string, version: number) =>
       instar.call(peer, 'received', JSON.stringify(from), '--at-version', `${version}`)
     await instar.start('sender')
