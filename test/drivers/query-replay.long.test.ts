@@ -88,7 +88,7 @@ it.each<[string, Parameters<typeof replay>[0], RegExp]>([
     /offers none/
   ],
   ['lets the repair of crashing code pass', { running: `if (isCopy) { ${crash} } ${good}` }, /running release/],
-  ['does not copy a large state for a patch', { stateBytes: 257 * 1024 * 1024 }, /too large/]
+  ['catches a patch on a large state', { next: 'return []', stateBytes: 257 * 1024 * 1024 }, /caught.*empty list/]
 ])('%s, and reveals no argument (R23)', async (_, code, expected) => {
   expect(await replay(code)).toMatch(expected)
 })
