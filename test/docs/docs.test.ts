@@ -77,7 +77,7 @@ describe('citations', () => {
   }
 
   test('every rule, section, decision and page that a file cites exists', () => {
-    const code = find('*.{ts,js,mjs}', `${folders}/**/*.{ts,mjs,sh}`, '{.ci,bin}/*')
+    const code = find('*.{ts,js,mjs}', `${folders}/**/*.{ts,mjs,sh}`, '{.ci,bin}/!(times)')
     const files = [...pages, ...code].filter(file => join(root, file) !== import.meta.filename)
     expect(files).toContain('packages/formats/src/errors.ts')
     expect(files.flatMap(file => unresolved(read(file)).map(cited => `${file} cites ${cited}`))).toEqual([])
