@@ -134,6 +134,7 @@ async function runPrivateProgram(instar) {
  * which the upgrade has converted. The receiver is away, and still has version 1.
  */
 async function runCollections(instar) {
+  instar.validators = './zod-stand-in.js'
   await instar.create('sender', "export { adopted as default } from './letters-collections.js'")
   await instar.start('receiver', await instar.ticket('sender'))
   const findId = async peer => (await instar.until(peer, 'has met', ({ peerCounts }) => peerCounts.admitted === 1)).peer

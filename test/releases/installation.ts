@@ -3,7 +3,7 @@
 
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { copyFile, cp, mkdir, symlink, writeFile } from 'node:fs/promises'
+import { cp, mkdir, readFile, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
@@ -30,6 +30,8 @@ export async function stopPeers(): Promise<void> {
  */
 export class Installation {
   readonly home: string
+  /** The module from which the classes import their validators. */
+  validators: 'zod' | './zod-stand-in.js' = 'zod'
   readonly #folder: string
   readonly #options: { readonly cwd: string; readonly env: NodeJS.ProcessEnv }
 
@@ -147,7 +149,10 @@ export class Installation {
     const project = join(this.home, `source-${version}`)
     await mkdir(project)
     await symlink(join(this.#folder, 'node_modules'), join(project, 'node_modules'))
-    for (const name of classFiles) await copyFile(join(import.meta.dirname, name), join(project, name))
+    for (const name of [...classFiles, 'zod-stand-in.ts']) {
+      const code = await readFile(join(import.meta.dirname, name), 'utf8')
+      await writeFile(join(project, name), code.replace("from 'zod'", `from '${this.validators}'`))
+    }
     // A module that defines a program can name this folder as its files.
     await cp(join(clone, 'packages/examples/src/notes/v1'), join(project, 'notes'), { recursive: true })
     await writeFile(join(project, 'package.json'), '{ "name": "tally", "type": "module" }')
