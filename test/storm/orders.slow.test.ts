@@ -26,6 +26,19 @@ it("lets an operator's no refuse approvals, and outlast a signed resume and the 
   expect(createController(world, 0).policy()).toContainEqual({ rule: 'highestVersion', value: 2, from: 'operator' })
 })
 
+it("keeps an operator's approval across the restore of an old state, as the journal does", async () => {
+  const { world, first, take, running } = await runStormSteps(1, [
+    release({ migrates: true, schedule: 'manual' }),
+    { does: 'peer approve', thenMs: 15 * minuteMs }
+  ])
+  expect(running()).toEqual([2])
+  // This step also ends the hold that follows a restore.
+  await take({ does: 'peer restore' })
+  expect(running()).toEqual([1])
+  world.simulation.run(() => first.isCommittedAt(2))
+  expect(running()).toEqual([2])
+})
+
 it('cancels a transform at a halt, and keeps the old version with its data', async () => {
   const { world, first, take, phases, running, had } = await runStormSteps(
     1,

@@ -344,9 +344,11 @@ export function findRestoreBlocker(
 export function completeStateRestore(context: StepContext, lineage: ClassLineage, code: number): void {
   const { state, entries } = context
   const version = versionAfterRestore(state, lineage, code)
-  for (const above of [...state.versions.keys()].filter(each => each > version)) {
+  for (const { version: above, approval } of [...state.versions.values()].filter(each => each.version > version)) {
     setPhase(context, above, 'known')
-    state.versions.delete(above)
+    // Keep the operator's approvals, because the next start would read them from the journal anyway.
+    if (approval.size === 0) state.versions.delete(above)
+    else state.versions.set(above, { ...createVersionProgress(above, 'known', context.now.wallMs), approval })
   }
   state.restoring = undefined
   state.running = version
