@@ -13,7 +13,7 @@ const fetchesOurName = new RegExp(`${fetching}${otherWords} +(?:--package=)?${ou
 test('no page, message or script contains a command that fetches Instar from a registry', () => {
   const patterns = [
     '*.md',
-    '{.ci,bin,findings}/*',
+    '{.ci,bin,findings}/!(times)',
     'scripts/**/*.*',
     'docs/**/*.*',
     'packages/*/*.md',

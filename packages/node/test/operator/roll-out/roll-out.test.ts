@@ -71,7 +71,7 @@ test('a short list has the most urgent members and this peer, and its counts cov
   expect(short).toEqual({ ...whole, peers: whole.peers.filter((each, i) => i < 10 || each.peer === 'self') })
   for (const [wave, peers] of Map.groupBy(whole.peers, each => each.wave))
     for (const [state, { length }] of Map.groupBy(peers, each => each.state))
-      expect(short.waves?.[wave]?.[state]).toBe(length)
+      expect(short.waves[wave]?.[state]).toBe(length)
 })
 
 test.each([
