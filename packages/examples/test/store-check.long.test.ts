@@ -44,7 +44,8 @@ describe('upgrade check', { timeout: 600_000 }, () => {
       expect(text).toContain(from)
       await writeFile(join(folder, file), text.replace(from, to))
       const report = await check(folder, 1)
-      expect(['answer', 'rest', 'type', 'specification'], describeReport(report)).toContain(report.failure?.kind)
+      const kinds = ['answer', 'rest', 'shadow', 'type', 'specification']
+      expect(kinds, describeReport(report)).toContain(report.failure?.kind)
     }
   )
 
