@@ -63,7 +63,7 @@ const gapMessages: Readonly<Record<CheckGap['kind'], (subjects: string) => strin
   neverSucceeded: methods =>
     `These methods never succeeded: ${methods}. Use defineCalls in <module>.specification.ts to give opening calls, such as a login, or arguments.`,
   neverChanged: commands =>
-    `These commands never changed the stored state: ${commands}. A class must keep its data in ctx.state, not in fields. If it does, give the commands other arguments.`,
+    `These commands never changed the stored state: ${commands}. A class must keep its data in collections or ctx.state, not in fields. If it does, give the commands other arguments.`,
   neverStored: names => `These names in stored matched no entry: ${names}. Compare them with the keys of the class.`,
   alwaysRefused: methods => `These methods of simulation objects refused every call: ${methods}.`,
   ownFault: calls =>
