@@ -23,7 +23,7 @@ export async function compareCodecs(old: Contract, next: Contract): Promise<Vali
         findMisreading(before, after, message) ?? (isPatch ? findMisreading(after, before, message) : undefined)
       if (problem === undefined) continue
       const what = `has another encoding (${problem}), which needs { revision: ${before.revision + 1} } in topic(…) and an upgrade with \`changes: []\``
-      differences.push({ method, path: method, what })
+      differences.push({ method, path: method, what, isEncoding: true })
       break
     }
   }

@@ -22,6 +22,8 @@ export interface ValidatorDifference {
   readonly what: string
   /** Set if the validator only accepts more values, and callers get no new ones. Every other difference is a narrowing: a call that has worked may fail. */
   readonly isWidening?: true
+  /** Set if the two releases misread each other's messages. No declaration can excuse that. */
+  readonly isEncoding?: true
 }
 
 interface Note {

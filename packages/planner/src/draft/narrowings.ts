@@ -28,6 +28,9 @@ export async function reviewValidators(
 ): Promise<ClassChange> {
   if (init.narrows === 'any') return change
   const { differences, flaw } = await findDifferences(module, change, version, init)
+  const encoding = differences.find(each => each.isEncoding)
+  if (encoding !== undefined)
+    throw new InstarError('BadInput', `In ${module.source}, the topic ${encoding.path} ${encoding.what}.`)
   const isDeclared = toNarrowingTest(init)
   const narrowings = differences.filter(each => !each.isWidening)
   const undeclared = narrowings.filter(each => !isDeclared(each.method))
