@@ -18,6 +18,8 @@ import {
 
 const timeout = 600_000
 const manually = '--yes --schedule manual --probation 0s --no-wait'
+const json =
+  '{ encode: post => Buffer.from(JSON.stringify(post)), decode: bytes => JSON.parse(Buffer.from(bytes).toString()) }'
 
 async function sendOldPosts(peer: LocalPeer, prefix: string, count: number): Promise<void> {
   for (let i = 0; i < count; i++) await fetchJson(peer, '/posts', { id: `${prefix}${i}`, text: prefix })
@@ -32,12 +34,29 @@ test('a release that changes the format without its contract stops at its first 
   const calls = await countCalls()
   await expect.poll(countCalls, patiently).toBeGreaterThanOrEqual(calls + 3)
 
+  // The application refuses to start with other fields than its contract has.
   await author.succeed(`release v2/dist ${manually} --stable 1h`)
-  await upgradeFeed(author, first, 2)
+  await first.until('knows version 2', ({ newest }) => newest === 2)
+  await author.succeed('peer approve 2')
+  await expect.poll(() => author.succeed('log'), patiently).toContain('build the application again')
+
+  // Only the trial can notice another codec.
+  await writeVariant(author, 'v1/posts.ts', 'v1/posts.ts', 'cbor)', `${json})`)
+  await buildFeed(author, 'v1')
+  await author.succeed(`release v1/dist ${manually} --stable 1h --supersedes 2`)
+  await upgradeFeed(author, first, 3)
   await awaitLine(peers)
   await sendOldPosts(second, 'after', 25)
   const { problems } = await first.until('doubts the release', status => status.problems.length > 0)
   expect(problems.join()).toContain('the topic /feed/posts accepted most messages before, and now refuses most of them')
+})
+
+test('an application whose contract lacks its topic says so, and does not start', { timeout }, async () => {
+  const author = await createFeedAuthor()
+  await writeVariant(author, 'v1/program.ts', 'v1/program.ts', "'Feed', { posts }", "'Feed', {}")
+  const [peer] = await author.start('--class v1/program.ts', 1, '--allow-programs')
+  await configureFeed(peer, await reserveFreePort(), undefined)
+  await expect.poll(() => author.succeed('log'), patiently).toContain('lacks the topic /feed/posts')
 })
 
 test('the entries of retired and reverted contracts stay convertible, also at a new peer', { timeout }, async () => {
@@ -50,12 +69,10 @@ test('the entries of retired and reverted contracts stay convertible, also at a 
 
   // Version 3 changes only the encoding.
   await cp(author.path('v2'), author.path('v3'), { recursive: true })
-  const json =
-    '{ encode: post => Buffer.from(JSON.stringify(post)), decode: bytes => JSON.parse(Buffer.from(bytes).toString()) }'
   await writeVariant(author, 'v2/posts.ts', 'v3/posts.ts', 'cbor)', `${json})`)
   await cp(author.path('v1/program.ts'), author.path('v3/program.ts'))
   await buildFeed(author, 'v3')
-  expect(await author.fail(2, `release v3/program.ts ${quickReleaseOptions}`)).toContain(
+  expect(await author.fail(2, `release v3/program.ts ${quickReleaseOptions} --narrows posts`)).toContain(
     'needs { revision: 2 } in topic(…)'
   )
   await writeVariant(author, 'v2/posts.ts', 'v3/posts.ts', 'cbor)', `${json}, { revision: 2 })`)

@@ -1,4 +1,4 @@
-import { omitUndefined } from '@instar/formats'
+import { omitUndefined, type ClassUpgrade } from '@instar/formats'
 import type { Contract, MethodKind } from '@instar/simulator-runtime'
 import {
   compareContractTypes,
@@ -22,7 +22,7 @@ import {
 } from '@instar/simulator-runtime/shapes'
 import { filterByFingerprint, fingerprintContract } from '@instar/simulator-runtime/web'
 import { describeGrpcMethodChange, type GrpcMethodSummary, summarizeGrpcMethod } from './grpc-compatibility.js'
-import { listTopicNames } from './topic-facts.js'
+import { summarizeTopics } from './topic-facts.js'
 import { compareDetails, type ValidatorDifference } from './validators/compare-details.js'
 import { hashJsonSchema } from './validators/json-schema.js'
 import { hashNormalForm, summarizeDetails } from './validators/normal-form.js'
@@ -32,8 +32,8 @@ export interface ContractSummary {
   readonly name: string
   /** The methods, sorted by name. */
   readonly methods: readonly MethodSummary[]
-  /** The names of the topics in gossipsub, sorted. Absent if there are none. */
-  readonly topics?: string[]
+  /** The topics in gossipsub, sorted by name. Absent if there are none. */
+  readonly topics?: ClassUpgrade['topics']
   /** The types of the arguments and results. They are not part of the contract's hash. Absent for a contract with gRPC methods. */
   readonly types?: SerialisedContractTypes & { readonly fingerprint: string }
 }
@@ -72,7 +72,7 @@ export function summarizeContract(contract: Contract): ContractSummary {
   return {
     name,
     methods: facts.sort((a, b) => (a.name < b.name ? -1 : 1)),
-    ...omitUndefined({ types, topics: listTopicNames(contract) })
+    ...omitUndefined({ types, topics: summarizeTopics(contract) })
   }
 }
 

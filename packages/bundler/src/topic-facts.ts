@@ -1,16 +1,16 @@
-import { topicsMax } from '@instar/formats'
+import { topicsMax, type ClassUpgrade } from '@instar/formats'
 import type { ClassDefinition, Contract, UpgradeDefinition } from '@instar/simulator-runtime'
 import { findTopic, listTopics } from '@instar/simulator-runtime/topics'
 
-/** Returns the sorted names of a contract's topics, or undefined if it has none. */
-export function listTopicNames(contract: Contract): string[] | undefined {
-  const names = listTopics(contract).map(([, each]) => each.topic)
-  return names.length === 0 ? undefined : names.sort()
+/** Returns a contract's topics as a descriptor lists them, or undefined if it has none. */
+export function summarizeTopics(contract: Contract): ClassUpgrade['topics'] {
+  const topics = listTopics(contract).map(([, { topic, fingerprint }]) => ({ name: topic, fingerprint }))
+  return topics.length === 0 ? undefined : topics.sort((a, b) => (a.name < b.name ? -1 : 1))
 }
 
 /** @throws TypeError if a peer could not serve the topics of a class */
 export function assertValidTopics(contract: Contract, program: ClassDefinition['program']): void {
-  const names = listTopicNames(contract) ?? []
+  const names = summarizeTopics(contract)?.map(each => each.name) ?? []
   if (names.length > 0 && program === undefined)
     throw new TypeError(`a class has no libp2p node for the topic ${names[0]}: use defineProgram, or remove the topic`)
   if (names.length > topicsMax)

@@ -11,7 +11,8 @@ import { describeProgramTopics, previewCleanUp, routeMessage } from '../src/inde
 import { createPeerState, type PeerState } from '../src/state/state.js'
 import { Simulation } from './simulation.js'
 
-const topics = ['posts']
+const fingerprint = '0123456789abcdef'
+const topics = [{ name: 'posts', fingerprint }]
 const first = classUpgrade(1, { topics })
 const kept = { oldClass: 'Counter1', newClass: 'Counter1', topics }
 const change = (version: number, over: Partial<ClassUpgrade> = {}) => classUpgrade(version, { ...kept, ...over })
@@ -50,10 +51,13 @@ describe('the number of a contract', () => {
     const log = createLogOfUpgrades(
       [classUpgrade(1)],
       [patch(2)],
-      [change(3, { ...asExtension, topics: ['likes', 'posts'] })]
+      [change(3, { ...asExtension, topics: [{ name: 'likes', fingerprint }, ...topics] })]
     )
     expect(describeProgramTopics(stateOf(log, 1), 1)).toBeUndefined()
-    expect(describeProgramTopics(stateOf(log, 3), 3)).toEqual({ contract: 3, topics: { likes: 3, posts: 1 } })
+    expect(describeProgramTopics(stateOf(log, 3), 3)).toEqual({
+      contract: 3,
+      topics: { likes: { first: 3, fingerprint }, posts: { first: 1, fingerprint } }
+    })
   })
 })
 

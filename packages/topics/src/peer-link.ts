@@ -5,7 +5,7 @@ import { createInterface } from 'node:readline'
 import type { Envelope } from './envelope.js'
 import { MessageRefusedError, type RefusalCode } from './refusal.js'
 
-/** The value of the environment variable `INSTAR_TOPICS`, which the peer sets for its program. */
+/** The value of the environment variable `INSTAR_TOPICS`, which the peer sets for its program. If `topics` is empty, it is the only field. */
 export interface PeerSettings {
   readonly socket: string
   readonly key: string
@@ -13,8 +13,8 @@ export interface PeerSettings {
   readonly version: number
   /** The version that has introduced that release's contract. */
   readonly contract: number
-  /** The version of the first contract with each topic, by the topic's name. */
-  readonly topics: Readonly<Record<string, number>>
+  /** The topics of that contract, by name. `first` is the version of the first contract with the topic. */
+  readonly topics: Readonly<Record<string, { readonly first: number; readonly fingerprint: string }>>
 }
 
 interface ConversionResponse {

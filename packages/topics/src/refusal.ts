@@ -1,3 +1,5 @@
+import { inspect } from 'node:util'
+
 /**
  * Why a node cannot use a message. A call would fail with the same code.
  *
@@ -25,5 +27,5 @@ export class MessageRefusedError extends Error {
 /** Wraps an exception of the application's code. `what` says what has failed. */
 export function toRefusal(code: RefusalCode, what: string, cause: unknown): MessageRefusedError {
   if (cause instanceof MessageRefusedError) return cause
-  return new MessageRefusedError(code, `${what}: ${cause instanceof Error ? cause.message : String(cause)}`, { cause })
+  return new MessageRefusedError(code, `${what}: ${cause instanceof Error ? cause.message : inspect(cause)}`, { cause })
 }

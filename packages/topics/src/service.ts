@@ -10,6 +10,7 @@
 
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import { decodeEnvelope, encodeEnvelope, type Envelope } from './envelope.js'
+import { decodeMessage, validateOwnMessage } from './message.js'
 import { PeerLink, type PeerSettings } from './peer-link.js'
 import { MessageRefusedError, toRefusal } from './refusal.js'
 import type { Topic } from './topic.js'
@@ -20,7 +21,7 @@ export interface TopicsInit {
    * Checks the raw bytes of a message, such as their size and signature. It is the defence against spam, and must be the same in all
    * versions. It must not decode the message.
    *
-   * @param broadcast the message as gossipsub has delivered it. Absent in `open`
+   * @param broadcast the message as gossipsub has delivered it. Absent in `open`, and for the node's own messages in `seal` and `publish`
    * @returns the bytes that were passed to `sign`, `true` if there is no `sign`, or `false` to reject the message. If the function throws,
    *   the message is dropped without a penalty
    */
@@ -57,7 +58,7 @@ export interface TopicOptions {
   readonly suffix?: string
 }
 
-/** The service that {@link topics} creates. Its methods throw a TypeError for a topic that the release's contract lacks. */
+/** The service that {@link topics} creates. Its methods throw a TypeError for a topic that the release's contract lacks, or that differs there. */
 export interface Topics {
   /** The version of the running release, or undefined without an Instar peer. */
   readonly version: number | undefined
@@ -77,7 +78,10 @@ export interface Topics {
     value: StandardSchemaV1.InferInput<Message>,
     options?: TopicOptions
   ): Promise<Uint8Array>
-  /** Validates, encodes and signs a message, for a store or a request protocol. @throws MessageRefusedError InvalidInput */
+  /**
+   * Validates, encodes and signs a message, for a store or a request protocol. It leaves out the fields that the validator drops.
+   * @throws MessageRefusedError InvalidInput if the message fails its validator, or `verify`
+   */
   seal<Message extends StandardSchemaV1>(
     topic: Topic<Message>,
     value: StandardSchemaV1.InferInput<Message>
@@ -200,9 +204,12 @@ class TopicService implements Topics {
 
   async seal(topic: Topic, value: unknown): Promise<Uint8Array> {
     const first = this.#firstContractOf(topic)
-    await validateMessage(topic, value)
-    const bytes = encodeEnvelope({ version: this.#contract, encoded: topic.codec.encode(value) }, first)
-    return this.#init.sign?.(bytes) ?? bytes
+    const encoded = topic.codec.encode(await validateOwnMessage(topic, value))
+    const unsigned = encodeEnvelope({ version: this.#contract, encoded }, first)
+    const bytes = (await this.#init.sign?.(unsigned)) ?? unsigned
+    // Gossipsub does not validate the node's own messages, and each neighbour would penalise the node for this one.
+    if ((await this.#verify(topic, bytes)) === undefined) throw createUnverifiedError()
+    return bytes
   }
 
   async open(topic: Topic, bytes: Uint8Array): Promise<TopicMessage<never>> {
@@ -232,11 +239,15 @@ class TopicService implements Topics {
     if (this.#subscriptions.size === 0) pubsub.removeEventListener(...this.#listener)
   }
 
-  #firstContractOf({ topic }: Topic): number {
+  /** Returns the version of the first contract with a topic. @throws TypeError if the release's contract lacks the topic, or has another one */
+  #firstContractOf({ topic, fingerprint }: Topic): number {
     if (this.#settings === undefined) return this.#contract
-    if (Object.hasOwn(this.#settings.topics, topic)) return this.#settings.topics[topic] as number
+    const released = Object.hasOwn(this.#settings.topics, topic) ? this.#settings.topics[topic] : undefined
+    if (released?.fingerprint === fingerprint) return released.first
     throw new TypeError(
-      `The contract of version ${this.#settings.version} lacks the topic ${topic}: add it to defineContract, and release that module.`
+      released === undefined
+        ? `The contract of this release lacks the topic ${topic}: add it to defineContract, and release that module.`
+        : `The topic ${topic} has other fields or another revision in the application than in the contract of version ${this.#settings.version}: build the application again, and release the module that declares the topic.`
     )
   }
 
@@ -324,23 +335,4 @@ class TopicService implements Topics {
 
 function createUnverifiedError(): MessageRefusedError {
   return new MessageRefusedError('InvalidInput', '`verify` has rejected the message')
-}
-
-async function decodeMessage(topic: Topic, encoded: Uint8Array): Promise<unknown> {
-  try {
-    return await validateMessage(topic, topic.codec.decode(encoded))
-  } catch (thrown) {
-    throw toRefusal('InvalidInput', 'the message cannot be decoded', thrown)
-  }
-}
-
-async function validateMessage({ message }: Topic, value: unknown): Promise<unknown> {
-  const result = await message['~standard'].validate(value)
-  if (result.issues === undefined) return result.value
-  const { path = [], message: problem } = result.issues[0] ?? { message: 'invalid' }
-  const field = Array.from(path, part => String(typeof part === 'object' ? part.key : part)).join('.')
-  throw new MessageRefusedError(
-    'InvalidInput',
-    `the message is not valid (${field === '' ? '' : `${field}: `}${problem})`
-  )
 }

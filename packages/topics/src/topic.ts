@@ -1,4 +1,5 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
+import { fingerprintTopic } from './fingerprint.js'
 
 /** Converts between a message and its bytes, as the libraries for JSON, CBOR or protobuf do. Both functions must be synchronous. */
 export interface Codec<Value = never> {
@@ -15,6 +16,8 @@ export interface Topic<Message extends StandardSchemaV1 = StandardSchemaV1> {
   readonly message: Message
   readonly codec: Codec<StandardSchemaV1.InferInput<Message>>
   readonly revision: number
+  /** A hash of the revision and of the message's fields. The service compares it with that in the release's contract. */
+  readonly fingerprint: string
   readonly kind: 'command'
   readonly input: StandardSchemaV1<[StandardSchemaV1.InferInput<Message>], [StandardSchemaV1.InferOutput<Message>]>
   readonly output: StandardSchemaV1<void>
@@ -41,7 +44,20 @@ export function topic<Message extends StandardSchemaV1>(
     return result instanceof Promise ? result.then(toArguments) : toArguments(result)
   })
   const output = createValidator(() => ({ value: undefined }))
-  return { topic: name, message, codec, revision, kind: 'command', input, output } as Topic<Message>
+  let fingerprint: string | undefined
+  return {
+    topic: name,
+    message,
+    codec,
+    revision,
+    // A recursive type may refer to a validator that does not exist yet.
+    get fingerprint() {
+      return (fingerprint ??= fingerprintTopic(message, revision))
+    },
+    kind: 'command',
+    input,
+    output
+  } as Topic<Message>
 }
 
 function assertValidTopic(name: unknown, message: unknown, codec: Partial<Codec> | undefined, revision: number): void {

@@ -34,6 +34,7 @@ interface Request {
 export async function startFakePeer(version: 1 | 2) {
   const folder = await mkdtemp(join(tmpdir(), 'instar-'))
   const [socket, sockets] = [join(folder, 'socket'), new Set<Socket>()]
+  const { fingerprint } = version === 1 ? oldPosts : newPosts
   const peer = {
     requests: new Array<Request>(),
     counts: new Array<unknown>(),
@@ -45,7 +46,7 @@ export async function startFakePeer(version: 1 | 2) {
     topics(init: Partial<TopicsInit> = {}) {
       vi.stubEnv(
         'INSTAR_TOPICS',
-        JSON.stringify({ socket, key: 'k', version, contract: version, topics: { posts: 1 } })
+        JSON.stringify({ socket, key: 'k', version, contract: version, topics: { posts: { first: 1, fingerprint } } })
       )
       const factory = topics({ ...signing, ...init })
       vi.unstubAllEnvs()

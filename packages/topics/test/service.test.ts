@@ -1,4 +1,4 @@
-import { expect, test, vi } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import * as z from 'zod'
 import { topic, topics, type PubSub } from '../src/index.js'
 import { json, newPosts, oldPosts, signing, startFakePeer } from './fake-peer.js'
@@ -73,6 +73,53 @@ test('a suffix selects another topic in gossipsub', async () => {
   ])
   unsubscribe()
   expect([pubsub.unsubscribe.mock.calls, pubsub.topicValidators.size]).toEqual([[['posts/room']], 0])
+})
+
+test('refuses a topic that differs from the released one, and one that the release lacks', async () => {
+  const [service, post] = [(await startFakePeer(2)).topics()(createPubSub()), { body: 'a', tags: [] }]
+  expect(() => service.subscribe(oldPosts, () => undefined)).toThrow('build the application again')
+  const revised = topic('posts', newPosts.message, json, { revision: 2 })
+  await expect(service.publish(revised, post)).rejects.toThrow('other fields or another revision')
+
+  vi.stubEnv('INSTAR_TOPICS', '{ "topics": {} }')
+  onTestFinished(() => void vi.unstubAllEnvs())
+  await expect(topics(signing)(createPubSub()).publish(newPosts, post)).rejects.toThrow('lacks the topic posts')
+})
+
+class Row {
+  readonly text = 'a'
+  readonly password = 'secret'
+}
+const Text = z.object({ text: z.string() })
+
+test.for([
+  ['a field that the validator drops', Text, { text: 'a', password: 'secret' }, { text: 'a' }],
+  ['a nested one', z.object({ all: z.array(Text) }), { all: [new Row()] }, { all: [{ text: 'a' }] }],
+  [
+    'one beside a transformed field',
+    z.object({ text: z.string().transform(each => each.length) }),
+    new Row(),
+    { text: 'a' }
+  ],
+  ['no field of a loose object', Text.loose(), { text: 'a', more: 1 }, { text: 'a', more: 1 }],
+  ['no source of a transform', Text.partial().transform(({ text }) => ({ body: text })), { text: 'a' }, { text: 'a' }]
+] as const)('`seal` leaves out %s', async ([, validator, value, expected]) => {
+  const bytes = await topics(unsigned)(createPubSub()).seal<z.ZodType>(topic('posts', validator, json), value)
+  expect(json.decode(bytes)).toEqual(expected)
+})
+
+test('a node sends no message that its neighbours would reject', async () => {
+  const { pubsub } = createPubSub()
+  const service = topics({ verify: bytes => bytes.length < 20 })({ pubsub })
+  await expect(service.publish(oldPosts, { text: 'a'.repeat(20) })).rejects.toThrow('`verify` has rejected the message')
+  expect(pubsub.publish).not.toHaveBeenCalled()
+})
+
+test('reports an exception that cannot be converted to a string', async () => {
+  const verify = () => Promise.reject(Object.create(null) as Error)
+  await expect(topics({ verify })(createPubSub()).open(oldPosts, Uint8Array.of())).rejects.toMatchObject({
+    code: 'InvalidInput'
+  })
 })
 
 test("explains an author's mistakes", async () => {

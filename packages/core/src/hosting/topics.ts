@@ -23,8 +23,8 @@ import { findHaltOrFork, findReasonNotToLoadCode } from '../state/stop.js'
 export interface ProgramTopics {
   /** See `findContractVersion`. */
   readonly contract: number
-  /** The first contract of each topic, by the topic's name. */
-  readonly topics: Readonly<Record<string, number>>
+  /** The first contract and the fingerprint of each topic, by the topic's name. */
+  readonly topics: Readonly<Record<string, { readonly first: number; readonly fingerprint: string }>>
 }
 
 /** How the messages of one contract reach a program. */
@@ -50,11 +50,16 @@ export function describeProgramTopics(
   { log, lineage }: Readonly<PeerState>,
   version: number
 ): ProgramTopics | undefined {
-  const names = lineage && classAtVersion(log, lineage, version).upgrade.topics
-  if (lineage === undefined || names === undefined) return undefined
+  const topics = lineage && classAtVersion(log, lineage, version).upgrade.topics
+  if (lineage === undefined || topics === undefined) return undefined
   return {
     contract: findContractVersion(log, lineage, version),
-    topics: Object.fromEntries(names.map(name => [name, findFirstContractOfTopic(log, lineage, name)]))
+    topics: Object.fromEntries(
+      topics.map(({ name, fingerprint }) => [
+        name,
+        { first: findFirstContractOfTopic(log, lineage, name), fingerprint }
+      ])
+    )
   }
 }
 

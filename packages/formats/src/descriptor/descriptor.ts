@@ -110,9 +110,11 @@ const classUpgradeSchema = z.strictObject({
     .string()
     .regex(/^[0-9a-f]{16}$/)
     .optional(),
-  /** The names of the gossipsub topics that the program's contract declares, sorted. Absent if there are none. */
+  /** The gossipsub topics that the program's contract declares, sorted by name. The program compares the fingerprints with its own. Absent if there are none. */
   topics: z
-    .array(z.string().regex(/^[!-~]{1,100}$/))
+    .array(
+      z.strictObject({ name: z.string().regex(/^[!-~]{1,100}$/), fingerprint: z.string().regex(/^[0-9a-f]{16}$/) })
+    )
     .min(1)
     .max(topicsMax)
     .optional(),

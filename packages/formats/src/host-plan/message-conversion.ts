@@ -65,7 +65,7 @@ export function listVersionsWithSameContract(
 export function findFirstContractOfTopic(log: VersionLog, lineage: ClassLineage, topic: string): number {
   const declares = (version: number): boolean =>
     hasClass(log, lineage, version) &&
-    classAtVersion(log, withoutHistory(lineage), version).upgrade.topics?.includes(topic) === true
+    classAtVersion(log, withoutHistory(lineage), version).upgrade.topics?.some(each => each.name === topic) === true
   return findContractVersion(log, lineage, log.findIndex(each => declares(each.version)) + 1)
 }
 

@@ -408,7 +408,8 @@ function assertOldTopicsArePublished(
   { module, change, sourceVersion }: BuiltClassUpgrade,
   before: ClassUpgrade | undefined
 ): void {
-  const topic = module.facts.oldContract?.topics?.find(each => before?.topics?.includes(each) !== true)
+  const published = new Set(before?.topics?.map(each => each.name))
+  const topic = module.facts.oldContract?.topics?.find(each => !published.has(each.name))?.name
   if (topic !== undefined && !change.fields.compatible)
     throw createBadInputError(
       `${module.source} converts the topic ${topic}, which version ${sourceVersion} does not declare: first release the old program with a module that declares it.`

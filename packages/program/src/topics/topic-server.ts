@@ -72,10 +72,11 @@ export class TopicServer {
     this.#converters = new MessageConverterPool({ ...init, bundles: init.paths.bundles })
   }
 
-  /** Lets the commands of a version reach the peer. Returns undefined if its contract has no topics. @throws InstarError DiskFull */
-  async open(version: number, isLive: boolean): Promise<TopicView | undefined> {
+  /** Lets the commands of a version reach the peer. @throws InstarError DiskFull */
+  async open(version: number, isLive: boolean): Promise<TopicView> {
     const described = describeProgramTopics(this.#init.state(), version)
-    if (described === undefined) return undefined
+    // Without the variable, an application with undeclared topics would assume that it runs in a unit test.
+    if (described === undefined) return { read: [], env: { INSTAR_TOPICS: JSON.stringify({ topics: {} }) } }
     const { path } = await (this.#listening ??= this.#listen().catch((thrown: unknown) => {
       this.#listening = undefined
       throw thrown

@@ -13,6 +13,8 @@ export interface TopicMethod extends Method<'command'> {
     decode(bytes: Uint8Array): unknown
   }
   readonly revision: number
+  /** A hash by which the application recognises that its own copy of the topic is the released one. */
+  readonly fingerprint: string
 }
 
 /** Whether a method of a contract is a topic. */

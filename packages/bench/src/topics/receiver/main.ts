@@ -4,7 +4,7 @@ import { createServer } from 'node:http'
 import { json } from 'node:stream/consumers'
 import { TopicValidatorResult } from '@chainsafe/libp2p-gossipsub'
 import { topics } from '@instar/topics'
-import { hasValidSize, jsonCodec, Post, posts } from '../../fixtures/posts.js'
+import { hasValidSize, jsonCodec, oldPosts, Post, posts } from '../../fixtures/posts.js'
 import { createGossipNode } from '../gossip-node.js'
 
 const { Accept, Ignore, Reject } = TopicValidatorResult
@@ -24,7 +24,10 @@ pubsub.topicValidators.set('plain', (_, { data }) =>
 pubsub.addEventListener('message', ({ detail }) => detail.topic === 'plain' && receive())
 pubsub.subscribe('plain')
 
-topics({ verify: hasValidSize })({ pubsub }).subscribe(posts, receive)
+// Both versions run this file. Only version 2 is measured.
+const service = topics({ verify: hasValidSize })({ pubsub })
+if (service.version === 1) service.subscribe(oldPosts, receive)
+else service.subscribe(posts, receive)
 
 // This needs no topics: the message goes to the peer as a call of version 1, and returns translated at the route /inbox.
 pubsub.topicValidators.set('http', async (_, { data }) => {

@@ -15,7 +15,8 @@ const node = await createGossipNode()
 const { pubsub } = node.services
 const oldService = topics({ verify: hasValidSize })({ pubsub })
 // A node that only publishes never connects to its peer, so these settings can stand in for one.
-process.env['INSTAR_TOPICS'] = JSON.stringify({ version: 2, contract: 2, topics: { [posts.topic]: 1 } })
+const released = { [posts.topic]: { first: 1, fingerprint: posts.fingerprint } }
+process.env['INSTAR_TOPICS'] = JSON.stringify({ version: 2, contract: 2, topics: released })
 const service = topics({ verify: hasValidSize })({ pubsub })
 
 const publishers = {
