@@ -182,6 +182,12 @@ const stories = {
     { does: 'trouble', trouble: 'slowMigration' },
     release({})
   ),
+  'a returning peer commits just as the next wave checks its wait': {
+    ...ofProgram(release({}, { thenMs: 4 * minuteMs }), { does: 'leave', at: 2 }, { does: 'crash' }),
+    seed: 0,
+    peersCount: 5,
+    isProgram: false
+  },
   'good releases meet a crash': ofProgram(release({ migrates: true }, { thenMs: 3000 }), { does: 'crash' })
 } satisfies Record<string, StormScenario>
 

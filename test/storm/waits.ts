@@ -13,6 +13,8 @@ import { type machineFaults, minuteMs, type OperatorChoices, type World } from '
 
 /** A peer notices within this time that a fault has ended, and any wait that ends by itself changes within it. The longest backoff is shorter. */
 const noticeMs = 11 * minuteMs
+/** An announcement arrives within this time. */
+const transitMs = 100
 
 type Happening = (typeof machineFaults)[number] | 'alone' | 'hostFailed' | 'announced'
 
@@ -27,6 +29,8 @@ interface Facts {
   readonly running: ReadonlyArray<Effect['effect']>
   readonly hasFailedElsewhere: boolean
   readonly had: (what: Happening, withinMs?: number) => boolean
+  /** Whether another peer's last announcement may still be in transit. */
+  readonly hasJustAnnounced: (other: SimulatedPeer) => boolean
 }
 
 const never = () => false
@@ -95,10 +99,11 @@ function lacksApproval({ world, operator, version }: Facts): boolean {
 
 /** Whether each awaited peer has yet to commit the version, as far as this peer can know. */
 function waitsForPeersBehind(facts: Facts): boolean {
-  const { world, peer, version, awaited } = facts
+  const { world, peer, version, awaited, hasJustAnnounced } = facts
   const isUpdate = findInstarUpdate(world.log, version) !== undefined
   const isBehind = (other: SimulatedPeer) =>
-    other !== peer && (isUpdate || !world.areConnected(peer, other) || (other.announced?.floor ?? 0) < version)
+    other !== peer &&
+    (isUpdate || !world.areConnected(peer, other) || (other.announced?.floor ?? 0) < version || hasJustAnnounced(other))
   return isMoving(facts) || world.peers.filter(each => awaited.includes(each.id)).every(isBehind)
 }
 
@@ -151,12 +156,17 @@ export class WaitChecker {
       awaited: [...(wait.peers ?? [])],
       running: [...(this.#running.get(peer)?.values() ?? [])],
       hasFailedElsewhere: [...(this.#failedAt.get(version) ?? [])].some(each => each !== peer),
-      had: (what, withinMs = noticeMs) =>
-        world.simulation.nowMs - (this.#lastMs.get(`${peer.index} ${what}`) ?? NaN) <= withinMs
+      had: (what, withinMs = noticeMs) => this.#ageMs(peer, what) <= withinMs,
+      hasJustAnnounced: other => this.#ageMs(other, 'announced') <= transitMs
     })
     return exists
       ? undefined
       : `version ${version} waits at peer ${peer.index} for a cause that does not exist (${wait.code}: ${peer.reasonOf(version)})`
+  }
+
+  /** Returns NaN if it has never happened. */
+  #ageMs(peer: SimulatedPeer, what: Happening): number {
+    return this.#world.simulation.nowMs - (this.#lastMs.get(`${peer.index} ${what}`) ?? NaN)
   }
 
   #record(peer: SimulatedPeer, what: Happening): void {
