@@ -1,5 +1,5 @@
 // Finds and hashes what a test file depends on, for the record of .ci/long. A test can run any code of the clone, so most files count for
-// every test. Three things do not: comments, other test files, and the pages of the documentation that the test does not name.
+// every test. Three things do not: comments, other tests with their helpers, and the pages of the documentation that the test does not name.
 
 import { execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -10,6 +10,7 @@ import { basename, dirname, join, relative } from 'node:path'
 /** Parsing the whole clone takes many seconds, so this file keeps the hash of each code's tokens, by the hash of its text. */
 const tokenCachePath = '.cache/long/tokens.json'
 let tokenHashes
+const importPattern = /from '(\..+)\.js'$/gm
 
 const isTest = file => /\.test\.[jt]s$/.test(file)
 const isPage = file => file.endsWith('.md') && !/(^|\/)(src|test)\//.test(file)
@@ -18,7 +19,8 @@ const isReport = file => file.startsWith('.ci/times/')
 
 /** Hashes the files that count for every test. */
 export function hashSharedInputs() {
-  return hashFiles(listFiles().filter(file => !isTest(file) && !isPage(file) && !isReport(file)))
+  const helpers = findHelpers()
+  return hashFiles(listFiles().filter(file => !isTest(file) && !helpers.has(file) && !isPage(file) && !isReport(file)))
 }
 
 /** Returns a function that hashes the further inputs of one test file: its own code, and the pages that it may read. */
@@ -27,10 +29,7 @@ export function createTestHasher() {
   return file => {
     const code = listTestCode([file]).map(each => relative('.', each))
     const patterns = code.flatMap(listPageNamePatterns)
-    return hashFiles([
-      ...code.filter(isTest),
-      ...pages.filter(page => patterns.some(each => each.test(basename(page))))
-    ])
+    return hashFiles([...code, ...pages.filter(page => patterns.some(each => each.test(basename(page))))])
   }
 }
 
@@ -38,17 +37,44 @@ export function createTestHasher() {
 export function listTestCode(files) {
   const found = new Set(files)
   for (const file of found)
-    for (const [, name] of readFileSync(file, 'utf8').matchAll(/from '(\..+)\.js'$/gm)) {
+    for (const [, name] of readFileSync(file, 'utf8').matchAll(importPattern)) {
       const path = join(dirname(file), `${name}.ts`)
       if (existsSync(path) && !relative('.', path).includes('/src/')) found.add(path)
     }
   return [...found]
 }
 
+/**
+ * Finds the modules that can affect only the tests that import them. Such a helper lies beside test files. No code names it outside a
+ * static import, as it would to start or bundle it, and no other kind of file imports it.
+ */
+function findHelpers() {
+  const code = listFiles().filter(file => /\.(tsx?|m?js)$/.test(file) && !file.includes('/src/'))
+  const tests = code.filter(isTest)
+  const folders = new Set(tests.map(dirname))
+  const named = new Set(
+    code.flatMap(
+      file =>
+        readCode(file)
+          .replace(importPattern, '')
+          .match(/[\w-]+(?=\.[jt]s\b)/g) ?? []
+    )
+  )
+  const candidates = new Set(
+    listTestCode(tests).filter(file => folders.has(dirname(file)) && !named.has(basename(file, '.ts')))
+  )
+  const others = code.filter(file => !isTest(file) && !candidates.has(file))
+  return candidates.difference(new Set(listTestCode(others)))
+}
+
+/** Reads a module without its lines of comment. */
+function readCode(file) {
+  return readFileSync(file, 'utf8').replace(/^\s*(\/\/|\/\*\*|\*[ /]).*$/gm, '')
+}
+
 /** Finds each name that ends in `.md` outside a line of comment. A computed name, as in `${recipe}.md` or `*.md`, matches every page. */
 function listPageNamePatterns(file) {
-  const code = readFileSync(file, 'utf8').replace(/^\s*(\/\/|\/\*\*|\*[ /]).*$/gm, '')
-  return Array.from(code.matchAll(/([\w.-]*)\.md\b/g), ([name, stem]) => ({
+  return Array.from(readCode(file).matchAll(/([\w.-]*)\.md\b/g), ([name, stem]) => ({
     test: page => stem === '' || page.endsWith(name)
   }))
 }

@@ -8,7 +8,10 @@ const script = join(repository, 'scripts/long-record.mjs')
 const vitest = [join(repository, 'node_modules/vitest/vitest.mjs'), 'run', '--globals', '--no-isolate']
 
 /** Creates a clone with a test file for each of these bodies. Git ignores the file `mended`. */
-async function createClone(bodies: Readonly<Record<string, string>> = {}) {
+async function createClone(
+  bodies: Readonly<Record<string, string>> = {},
+  files: Readonly<Record<string, string>> = {}
+) {
   const head = `import fs from 'node:fs'\nconst isMended = fs.existsSync('mended')\n`
   const tests = Object.entries(bodies).map(([file, body]) => [file, `${head}test('it', () => { ${body} })`] as const)
   const folder = createFolderWithFiles({
@@ -17,7 +20,8 @@ async function createClone(bodies: Readonly<Record<string, string>> = {}) {
     'code.ts': 'export const url = "http://a" // The address.',
     'guide.md': 'one',
     'other.md': 'one',
-    ...Object.fromEntries(tests)
+    ...Object.fromEntries(tests),
+    ...files
   })
   execFileSync('git', ['init', '--quiet'], { cwd: folder })
   const variables = { INSTAR_RECORD: '', INSTAR_SEED: '7', INSTAR_REQUIRE_TOOLS: '1' }
@@ -101,6 +105,25 @@ test('an edit repeats only the files that it can affect', async () => {
   write('plain.test.js', `${read('plain.test.js')}\ntest('more', () => {})`)
   expect(await pending()).toBe('plain.test.js\nreads.test.js\ncomputes.test.js')
   write('code.ts', 'export const url = "http://b"')
+  expect(await ask('path drawn')).not.toBe(record)
+})
+
+test('an edit of a helper repeats the files that import it, unless code also names it as a path', async () => {
+  const importing = (name: string) => `import { value } from './${name}.js'\ntest('it', () => expect(value).toBe(1))`
+  const { ask, write, runTests, record } = await createClone(
+    { 'starts.test.js': `fs.readFileSync('child.ts')` },
+    {
+      'helper.ts': 'export const value = 1',
+      'child.ts': 'export const value = 1',
+      'first.test.js': importing('helper'),
+      'second.test.js': importing('child')
+    }
+  )
+  await runTests()
+  write('helper.ts', 'export const value = 2')
+  expect(await ask('path drawn')).toBe(record)
+  expect(await ask('pending first.test.js second.test.js starts.test.js')).toBe('first.test.js')
+  write('child.ts', 'export const value = 2')
   expect(await ask('path drawn')).not.toBe(record)
 })
 
