@@ -21,7 +21,8 @@ test('a container rehearses on an overlay, and its rollback moves only what has 
   await sh(peer, `cd /big; ${fill}; echo > /media/log; chown -R app . ; chmod 700 .`)
   const look = () => sh(peer, 'cd /big; stat -c "%n %U %a %h %s" . photos/*')
   const writes = 'grep -q " /big overlay" /proc/mounts || [ -z "$INSTAR_REHEARSAL" ] || exit 1'
-  writeStack(author, stack(`${writes}; rm /media/log || exit 1`))
+  // The real start fails if the rehearsal has deleted the real file. The marker lets the release start a second time.
+  writeStack(author, stack(`${writes}; [ -e /big/started ] || rm /media/log || exit 1; touch /big/started`))
   await author.succeed(`release compose.yaml ${quickReleaseOptions}`)
   const [before, inode] = [await look(), await sh(peer, 'stat -c %i /big/photos/2; touch /media/log')]
   await peer.stop()
@@ -29,7 +30,7 @@ test('a container rehearses on an overlay, and its rollback moves only what has 
   await startServingPeer(peer)
   writeStack(
     author,
-    stack(`${writes}; su app -c 'echo >> /big/photos/1; rm /big/photos/3' || exit 1; touch /media/log`)
+    stack(`${writes}; su app -c 'echo >> /big/photos/1; rm -f /big/photos/3' || exit 1; touch /media/log`)
   )
   await author.succeed('release compose.yaml --yes --stable 1h --no-wait --drops big/photos')
   await untilRunsVersion(peer, 3)
