@@ -6,7 +6,7 @@ import { CallError } from '@instar/formats'
 import { fromResultEnvelope, toRequestEnvelope } from '@instar/host'
 import { command, defineContract, get, json, query, type Contract } from '@instar/simulator-runtime'
 import { decodeValue, encodeValue, openSessionMethodName } from '@instar/simulator-runtime/codec'
-import { fingerprintContract } from '@instar/simulator-runtime/web'
+import { fingerprintContract, signedQueryMediaType, type WatchedQuery } from '@instar/simulator-runtime/web'
 import { build } from 'esbuild'
 import { expect, test } from 'vitest'
 import * as z from 'zod'
@@ -38,7 +38,7 @@ function toFacades(...contracts: Contract[]) {
 }
 
 async function start(limits: Parameters<typeof startListener>[0] = {}) {
-  const { subscribe, opened } = createFakeSubscriptions()
+  const { subscribe, opened, all } = createFakeSubscriptions()
   const serving = { running: 1, facades: toFacades(notes), ...toRoutes([1]) }
   const ran: string[] = []
   const { port } = await startListener({
@@ -58,7 +58,7 @@ async function start(limits: Parameters<typeof startListener>[0] = {}) {
   })
   const url = `http://127.0.0.1:${port}`
   const connect = (options?: FetchClientOptions) => createClient(notes, { url, ...options })
-  return { url, connect, client: connect(), ran, opened, serve: (next: object) => Object.assign(serving, next) }
+  return { url, connect, client: connect(), ran, opened, all, serve: (next: object) => Object.assign(serving, next) }
 }
 
 /** The first response gets lost, and each attempt has another cookie. */
@@ -89,14 +89,14 @@ async function bundleForBrowser(contents: string): Promise<string> {
   return outputFiles.map(each => each.text).join('')
 }
 
-test.each(['client', 'simulator-runtime'])('a page with a contract from %s has under 10 KiB', async name => {
+test.each(['client', 'simulator-runtime'])('a page with a contract from %s has under 11 KiB', async name => {
   const page = await bundleForBrowser(`
     import { command, defineContract, flow, query } from '@instar/${name}'
     import { createClient } from '@instar/client/fetch'
     import { none } from 'validator'
     createClient(defineContract('Page', { a: query(none, none), b: command(none, none), c: flow(none, none) }))`)
   const routes = await bundleForBrowser(`export { del, get, json, patch, post, put } from '@instar/${name}'`)
-  expect(gzipSync(page).byteLength).toBeLessThan(10 * 1024)
+  expect(gzipSync(page).byteLength).toBeLessThan(11 * 1024)
   expect(page + routes).not.toMatch(/\b(Buffer|process|subtle|randomUUID)\b/)
 })
 
@@ -183,24 +183,123 @@ test('a watch tries again after an error that a rollback can end', async () => {
   await events.return?.()
 })
 
-test("a class without assets and headers is watched at each query's own path, which a proxy may guard", async () => {
-  const { connect, opened, serve } = await start()
-  serve({ facades: toFacades(notes).map(({ usesHeaders: _, ...facade }) => facade) })
+/** Plays a reverse proxy, which logs each request. `respond` can replace the response of the peer. */
+function createProxy(
+  respond: (path: string, init: RequestInit) => Response | Promise<Response> | undefined = () => undefined
+) {
   const requests: string[] = []
-  const client = connect({
+  const options: FetchClientOptions = {
     async fetch(url, init) {
-      const response = await fetch(url, init)
-      requests.push(`${init.method} ${new URL(url).pathname} ${response.status}`)
+      const { pathname } = new URL(url)
+      const response = await (respond(pathname, init) ?? fetch(url, init))
+      requests.push(`${init.method} ${pathname} ${response.status}`)
       return response
     }
-  })
+  }
+  return { requests, options }
+}
+
+/** Asks for a shared stream without the client, and returns the status. */
+async function listQueries(url: string, ...queries: WatchedQuery[]): Promise<number> {
+  const headers = { accept: 'text/event-stream', 'instar-version': `contract=${fingerprintContract(notes)}` }
+  const response = await fetch(url, { method: 'POST', headers, body: JSON.stringify(queries) })
+  await response.body?.cancel()
+  return response.status
+}
+
+test('a proxy that refuses the path of a query ends only that watch', async () => {
+  const { connect, opened, all } = await start()
+  const proxy = createProxy(path => (path === '/notes/2' ? new Response('', { status: 403 }) : undefined))
+  const client = connect(proxy.options)
   const events = client.read.watch([{ id: 1 }], { lastEventId: 'before' })
   const first = events.next()
-  const subscription = await opened(0)
+  await expect(client.read.watch([{ id: 2 }]).next()).rejects.toMatchObject({ detail: { http: { status: 403 } } })
+  await opened(0).then(each => each.push(values))
+  expect((await first).value).toMatchObject({ value: values })
+  expect(all.map(({ request }) => [decodeValue(request.args), request.lastEventId])).toEqual([
+    [[{ id: '1' }], 'before']
+  ])
+  expect(proxy.requests).toEqual(['GET /notes/2 403', 'GET /notes/1 200', 'POST / 200'])
+  await events.return?.()
+})
+
+test('a shared stream runs only the queries that have reached their own paths', async () => {
+  const { url, opened, all } = await start()
+  const headers = {
+    accept: `text/event-stream, ${signedQueryMediaType}`,
+    'instar-version': `contract=${fingerprintContract(notes)}`,
+    'instar-method': 'read'
+  }
+  const signed = await (await fetch(`${url}/notes/1`, { headers })).text()
+  const other = { method: 'read', args: [{ id: '2' }] }
+  expect(await listQueries(url, other)).toBe(404)
+  expect(await listQueries(url, { ...other, signed }, other)).toBe(404)
+  expect(await listQueries(url, { ...other, signed: signed.replace('"1"', '"2"') })).toBe(404)
+  expect(all).toEqual([])
+  expect(await listQueries(url, { ...other, signed })).toBe(200)
+  expect(decodeValue((await opened(0)).request.args)).toEqual([{ id: '1' }])
+})
+
+test('the pages that 0.5.0 has built keep their unsigned stream, unless the class has neither assets nor headers', async () => {
+  const { url, serve } = await start()
+  const facades = toFacades(notes).map(each => ({ ...each, hasUnsignedWatches: true as const }))
+  serve({ facades })
+  expect(await listQueries(url, { method: 'version', args: [] })).toBe(200)
+  serve({ facades: facades.map(({ usesHeaders: _, ...facade }) => facade) })
+  expect(await listQueries(url, { method: 'version', args: [] })).toBe(404)
+})
+
+test('a watch keeps its signature for a new stream, and gets another one after a restart of the peer', async () => {
+  const [before, after] = [await start(), await start()]
+  let { url } = before
+  const proxy = createProxy((path, init) => fetch(url + path, init))
+  const client = before.connect(proxy.options)
+  const events = client.version.watch()
+  const first = events.next()
+  await before.opened(0)
+  await client.logIn()
+  const second = await before.opened(1)
+  url = after.url
+  second.push(new CallError('Upgrading', { message: 'stopping', retryAfterMs: 1 }))
+  await after.opened(0).then(each => each.push(7))
+  expect((await first).value).toMatchObject({ value: 7 })
+  expect(proxy.requests.join(', ')).toBe(
+    'POST /version 200, POST / 200, POST /logIn 200, POST / 200, POST / 404, POST /version 200, POST / 200'
+  )
+  await events.return?.()
+})
+
+test('a watch waits while the peer does not serve its version yet', async () => {
+  const { connect, opened, serve } = await start()
+  serve(toRoutes([1, 'notYet']))
+  const proxy = createProxy(() => {
+    if (proxy.requests.length > 0) serve(toRoutes([1]))
+    return undefined
+  })
+  const events = connect(proxy.options).read.watch([{ id: 1 }])
+  const [first] = await Promise.all([events.next(), opened(0).then(each => each.push(7))])
+  expect(first.value).toMatchObject({ value: 7 })
+  expect(proxy.requests).toEqual(['GET /notes/1 503', 'GET /notes/1 200', 'POST / 200'])
+  await events.return?.()
+})
+
+test("a peer that neither signs nor shares is watched at each query's own path, also after a login", async () => {
+  const { connect, opened, url } = await start()
+  // Such a peer runs Instar 0.5.0, which does not know the media type of signed queries.
+  const proxy = createProxy((path, init) =>
+    fetch(url + path, { ...init, headers: { ...(init.headers as object), accept: 'text/event-stream' } })
+  )
+  const client = connect(proxy.options)
+  const events = client.read.watch([{ id: 1 }], { lastEventId: 'before' })
+  const first = events.next()
+  const subscription = await opened(1)
   subscription.push(values)
   expect((await first).value).toMatchObject({ value: values })
   expect(subscription.request.lastEventId).toBe('before')
-  expect(requests).toEqual(['POST / 404', 'GET /notes/1 200'])
+  expect(proxy.requests).toEqual(['GET /notes/1 200', 'POST / 404', 'GET /notes/1 200'])
+  await expect.poll(async () => (await opened(0)).isClosed).toBe(true)
+  await client.logIn()
+  await expect.poll(() => proxy.requests.slice(3)).toEqual(['POST /logIn 200', 'GET /notes/1 200'])
   await events.return?.()
 })
 

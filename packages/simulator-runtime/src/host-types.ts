@@ -263,6 +263,8 @@ export interface FacadeDescription {
   /** The indexes of the code's collections. Absent if it has no collection. */
   readonly indexes?: readonly IndexDefinition[]
   readonly usesHeaders?: true
+  /** Set for a running class that Instar 0.5.0 has built. Its pages cannot get signed queries. */
+  readonly hasUnsignedWatches?: true
 }
 
 interface DescribedMethod extends ServedMethod, Pick<Method, 'http'> {

@@ -8,7 +8,8 @@ import {
   type PeerHttpRequest
 } from './transport.js'
 
-interface Call {
+/** A call of one method of the client's contract. */
+export interface Call {
   readonly name: string
   readonly method: Method
   readonly args: readonly unknown[]

@@ -1,5 +1,5 @@
 import type { ClientOf, Contract, WatchOptions } from '@instar/simulator-runtime'
-import { callMethodOverHttp, toPeerRequest } from './call-method.js'
+import { callMethodOverHttp } from './call-method.js'
 import type { FetchClientOptions } from './options.js'
 import { SharedEventStream } from './shared-event-stream.js'
 import { FetchTransport } from './transport.js'
@@ -12,16 +12,14 @@ import { watchQuery } from './watch-query.js'
  * @throws TypeError if `url` or `version` is needed but missing
  */
 export function createClient<C extends Contract>(contract: C, options: FetchClientOptions = {}): ClientOf<C> {
-  // A watched query sees the cookies from the time when its stream was opened. So reconnect when a response sets cookies, such as after a
-  // login or logout.
-  const transport: FetchTransport = new FetchTransport(contract, options, () => stream.reconnect())
+  const transport = new FetchTransport(contract, options)
   const stream = new SharedEventStream(transport, options)
+  const createOwnStream = () => new SharedEventStream(transport, options, true)
   const methods = Object.entries(contract.methods).map(([name, method]) => {
     const call = (...args: unknown[]) =>
-      stream.trackCall(callMethodOverHttp(transport, { name, method, args }, options.timeoutMs))
-    const createOwnStream = (args: readonly unknown[]) =>
-      new SharedEventStream(transport, options, toPeerRequest({ name, method, args }))
-    const watch = (args: unknown[] = [], own: WatchOptions = {}) => watchQuery(stream, createOwnStream, name, args, own)
+      transport.trackCall(callMethodOverHttp(transport, { name, method, args }, options.timeoutMs))
+    const watch = (args: unknown[] = [], own: WatchOptions = {}) =>
+      watchQuery(stream, createOwnStream, { name, method, args }, own)
     return [name, method.kind === 'query' ? Object.assign(call, { watch }) : call]
   })
   return Object.fromEntries(methods) as ClientOf<C>

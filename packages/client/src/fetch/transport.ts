@@ -14,21 +14,21 @@ export interface PeerHttpRequest {
 
 /** Sends the HTTP requests of one client. Each request carries the fingerprint of the client's contract: a hash of its methods and types. */
 export class FetchTransport {
+  /** The functions that run after a response has set cookies. */
+  readonly cookieListeners = new Set<() => void>()
+  /** The calls of the client that have not ended yet. Any of them may set cookies. */
+  readonly runningCalls = new Set<Promise<unknown>>()
   readonly #options: FetchClientOptions
   readonly #url: string
   readonly #fingerprint: string
-  readonly #onCookies: () => void
   /**
    * The id that the peer has reported for the client's contract. The client sends the id with later requests. So an open web page keeps
    * using the same contract, even if a later contract has the same fingerprint (the hash of its methods and types).
    */
   #contractId: string | undefined
 
-  /**
-   * @param onCookies runs after a response has set cookies
-   * @throws TypeError if `url` is invalid, or if `url` or `version` is needed but missing
-   */
-  constructor(contract: Contract, options: FetchClientOptions, onCookies: () => void) {
+  /** @throws TypeError if `url` is invalid, or if `url` or `version` is needed but missing */
+  constructor(contract: Contract, options: FetchClientOptions) {
     const page = (globalThis as { location?: { href: string } }).location?.href
     if ((options.url ?? page) === undefined)
       throw new TypeError("Outside a page, createClient needs the peer's address: pass { url }.")
@@ -42,7 +42,12 @@ export class FetchTransport {
     this.#url = origin + pathname.replace(/\/$/, '')
     this.#options = options
     this.#fingerprint = fingerprintContract(contract)
-    this.#onCookies = onCookies
+  }
+
+  /** Keeps a call in `runningCalls` until it ends. */
+  trackCall<T>(call: Promise<T>): Promise<T> {
+    this.runningCalls.add(call)
+    return call.finally(() => this.runningCalls.delete(call))
   }
 
   /** Sends a request once, and returns a successful response. @throws CallError, and the errors of `fetch` */
@@ -64,7 +69,7 @@ export class FetchTransport {
     })
     const contractId = response.headers.get('instar-contract')
     if (contractId !== null) this.#contractId = contractId
-    if (response.headers.has('instar-sets-cookies')) this.#onCookies()
+    if (response.headers.has('instar-sets-cookies')) for (const listener of this.cookieListeners) listener()
     if (response.ok && contractId !== null) return response
     throw this.#toError(response, await response.text())
   }
@@ -86,7 +91,9 @@ export class FetchTransport {
     if (headers.has('instar-contract')) return new CallError('Failed', { message: reason, reason, http })
     // A browser hides the real status of a redirect, and reports 0 instead.
     const message = `${this.#url} has sent ${status === 0 ? 'a redirect' : reason} in place of a peer's response: check the url and the proxy.`
-    const isTemporary = status >= 500 || status === 408 || status === 429
+    // A peer of Instar 0.5.0 responds to a temporary error with an empty event stream.
+    const isTemporary =
+      status >= 500 || status === 408 || status === 429 || headers.get('content-type') === 'text/event-stream'
     return new CallError(isTemporary ? 'Unreachable' : 'OutOfContract', { message, executed: 'unknown', http })
   }
 }

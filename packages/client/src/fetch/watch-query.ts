@@ -1,5 +1,6 @@
 import type { WatchEvent, WatchOptions } from '@instar/simulator-runtime'
 import { parseTaggedJson, toTaggedJson } from '@instar/simulator-runtime/web'
+import { toPeerRequest, type Call } from './call-method.js'
 import type { QueryWatchState, SharedEventStream } from './shared-event-stream.js'
 import { encodeArgumentsOrThrow } from './transport.js'
 
@@ -11,12 +12,13 @@ import { encodeArgumentsOrThrow } from './transport.js'
  */
 export function watchQuery(
   shared: SharedEventStream,
-  createOwnStream: (args: readonly unknown[]) => SharedEventStream,
-  method: string,
-  args: readonly unknown[],
+  createOwnStream: () => SharedEventStream,
+  call: Call,
   { signal, lastEventId }: WatchOptions
 ): AsyncIterableIterator<WatchEvent<unknown>> {
-  const watch: QueryWatchState = { method, args, lastEventId, isReset: false }
+  const { name: method, args } = call
+  const toRequest = () => toPeerRequest({ ...call, args: watch.args })
+  const watch: QueryWatchState = { method, args, toRequest, lastEventId, isReset: false }
   let stream = shared
   let isEnded = false
 
@@ -42,7 +44,7 @@ export function watchQuery(
           yield { value: parseTaggedJson(data), isReset, id }
         } else if (error?.code === 'UnknownMethod' && stream === shared) {
           delete watch.error
-          stream = createOwnStream(watch.args)
+          stream = createOwnStream()
           stream.add(watch)
         } else if (error !== undefined) throw error
         else await new Promise<void>(resolve => (watch.wake = resolve))

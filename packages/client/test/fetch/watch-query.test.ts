@@ -1,15 +1,16 @@
 import { defineContract, query } from '@instar/simulator-runtime'
+import { signedQueryMediaType } from '@instar/simulator-runtime/web'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import * as z from 'zod'
 import { createClient } from '../../src/fetch/index.js'
 
-const board = defineContract('Board', { count: query(z.tuple([]), z.int()) })
+const board = defineContract('Board', { count: query(z.tuple([]), z.int()), slow: query(z.tuple([]), z.int()) })
 const pass = (ms = 1) => vi.advanceTimersByTimeAsync(ms)
 const message = (value: number, id = 'a', index = 0) => `event: message ${index}\nid: ${id}\ndata: ${value}\n\n`
 const problem = (code: string, index = 0) =>
   `event: problem ${index}\ndata: ${JSON.stringify({ code, detail: '', executed: 'no' })}\n\n`
 
-/** Creates a client whose first requests get the `failures`. `send` writes to its newest stream. */
+/** Creates a client whose first requests for a stream get the `failures`. `send` writes to its newest stream. */
 function start(...failures: Array<number | Error>) {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers().unstubAllGlobals())
@@ -19,7 +20,10 @@ function start(...failures: Array<number | Error>) {
   const client = createClient(board, {
     url: 'http://peer',
     onConnectionChange: error => states.push(error?.code),
-    async fetch(_, init) {
+    async fetch(url, init) {
+      if (url.endsWith('/slow')) await new Promise(resolve => setTimeout(resolve, 30_000))
+      if (new Headers(init.headers).get('accept')?.includes(signedQueryMediaType))
+        return new Response('signed', { headers: { 'instar-contract': 'id', 'content-type': signedQueryMediaType } })
       requests.push({ ...init, atMs: Date.now() })
       const failure = failures.shift()
       if (failure instanceof Error) throw failure
@@ -76,6 +80,17 @@ test('a watch that meets Busy tries again, while the stream serves the others', 
   await pass(300)
   await send(message(6))
   expect((await refused).value).toMatchObject({ value: 6 })
+})
+
+test('a watch whose signature is late joins the stream later, and does not hold up the others', async () => {
+  const { client, send } = start()
+  const [other, late] = [client.count.watch().next(), client.slow.watch().next()]
+  await pass(1000)
+  await send(message(5))
+  expect((await other).value).toMatchObject({ value: 5 })
+  await pass(30_000)
+  await send(message(6, 'a', 1))
+  expect((await late).value).toMatchObject({ value: 6 })
 })
 
 test('seven watches share one connection, and a hidden tab has none', async () => {

@@ -11,7 +11,8 @@ import type { RequestTarget } from './route-request.js'
 const querySchema = z.object({
   method: z.string().max(200),
   args: z.array(z.unknown()),
-  lastEventId: z.string().optional()
+  lastEventId: z.string().optional(),
+  signed: z.string().optional()
 })
 
 /** Parses the body of a request for one stream with several subscriptions. @throws CallError InvalidInput */

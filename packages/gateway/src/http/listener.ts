@@ -309,7 +309,9 @@ export class HttpListener {
   }
 
   #toErrorResponse(request: IncomingMessage, thrown: unknown): BufferedResponse {
-    const reconnection = this.#streams.isRequested(request) ? toReconnectResponse(request.method, thrown) : undefined
+    // The client over fetch reads errors, and reconnects by itself.
+    const isEventSource = this.#streams.isRequested(request) && request.headers['instar-method'] === undefined
+    const reconnection = isEventSource ? toReconnectResponse(request.method, thrown) : undefined
     return reconnection ?? toProblemResponse(this.#toCallerError(thrown))
   }
 

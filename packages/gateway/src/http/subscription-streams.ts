@@ -1,14 +1,14 @@
 import type { IncomingMessage } from 'node:http'
 import { CallError } from '@instar/formats'
 import { encodeCallArguments } from '@instar/simulator-runtime/codec'
-import type { WatchedQuery } from '@instar/simulator-runtime/web'
+import { signedQueryMediaType, type WatchedQuery } from '@instar/simulator-runtime/web'
 import type { CallerAuthenticator } from '../access/access.js'
 import type { WatchRequest } from '../rpc/watch/subscription.js'
 import { findRequestedVersion, getServedContractId, resolveVersionServingSameContract } from './contract-version.js'
 import { deliverWithRetries, resolveRequestTarget, type DispatcherInit } from './delivery.js'
 import { SubscriptionStream } from './subscription-stream.js'
 import type { AdmittedHttpExchange } from './exchange.js'
-import { parseWatchedQueries } from './fetch-protocol.js'
+import { addFetchClientHeaders, parseWatchedQueries } from './fetch-protocol.js'
 import {
   chooseFittingTarget,
   extractMethodArguments,
@@ -18,6 +18,7 @@ import {
 import { CallerQuota } from '../access/quota.js'
 import { abortResponse } from './reply.js'
 import { chooseServedVersion, createCallHeader, type ServedVersion } from './route-request.js'
+import { QuerySigner } from './signed-queries.js'
 
 type Init = DispatcherInit & { readonly access: Pick<CallerAuthenticator, 'findTokenByKey'> }
 
@@ -30,6 +31,7 @@ export class SubscriptionStreamManager {
   readonly #open = new Map<AdmittedHttpExchange, { readonly stream: SubscriptionStream; stalledBytes: number }>()
   /** Streams have a separate memory quota, so that they cannot starve commands. */
   readonly #memory: CallerQuota
+  readonly #signer = new QuerySigner(() => performance.now())
   #tickTimer: NodeJS.Timeout | undefined
   #isStopped = false
 
@@ -48,7 +50,10 @@ export class SubscriptionStreamManager {
     return this.#open.has(exchange)
   }
 
-  /** Starts the stream of a request. Returns false if the request is not for a query of a class. @throws CallError, HttpRejection */
+  /**
+   * Starts the stream of a request, or signs its query for a shared stream. Returns false if the request is not for a query of a class.
+   * @throws CallError, HttpRejection
+   */
   async maybeStart(exchange: AdmittedHttpExchange): Promise<boolean> {
     const init = this.#init
     const { head } = exchange
@@ -57,14 +62,8 @@ export class SubscriptionStreamManager {
       const queries = parseWatchedQueries((await exchange.readAll(init.limits.jsonBytesMax)).toString())
       const served = init.served()
       const at = chooseServedVersion(served, findRequestedVersion(served, head))
-      // This request goes to `/`, so it bypasses any rules that a reverse proxy applies to the paths of individual queries. For that
-      // reason, accept it only if the class is made for browsers: it has assets, or reads HTTP headers.
-      const isForBrowsers = init.assets?.() !== undefined || served.facades.some(each => each.usesHeaders)
-      if (!isForBrowsers || exchange.member !== undefined)
-        throw new CallError('UnknownMethod', {
-          message: 'This class has no shared stream: watch each query at its own route.'
-        })
-      this.#start(exchange, at, queries)
+      const verified = queries.map(each => this.#verify(exchange, at, each))
+      this.#start(exchange, at, verified)
       return true
     }
     const target = await deliverWithRetries(init, exchange, {
@@ -76,6 +75,10 @@ export class SubscriptionStreamManager {
     const { method } = target
     if (method?.kind !== 'query') return false
     const args = extractMethodArguments(head, method, await exchange.readAll(init.limits.jsonBytesMax))
+    if (head.contract !== undefined && head.headers.accept?.includes(signedQueryMediaType) === true) {
+      this.#sign(exchange, target, { method: method.name, args })
+      return true
+    }
     const id = head.headers['last-event-id']?.toString()
     const at = mayFitExtension(exchange, target)
       ? await deliverWithRetries(init, exchange, {
@@ -93,6 +96,29 @@ export class SubscriptionStreamManager {
     clearInterval(this.#tickTimer)
     const error = createStoppingError()
     for (const { stream } of this.#open.values()) stream.end(error)
+  }
+
+  #sign(exchange: AdmittedHttpExchange, { revision, version }: ServedVersion, query: WatchedQuery): void {
+    const body = Buffer.from(this.#signer.sign(query, revision))
+    const headers = ['content-type', signedQueryMediaType, 'cache-control', 'no-store']
+    exchange.reply(
+      addFetchClientHeaders({ status: 200, headers, body }, getServedContractId(this.#init.served(), version))
+    )
+  }
+
+  /** Returns the query that a shared stream may run for an entry of its list. @throws CallError UnknownMethod */
+  #verify({ member }: AdmittedHttpExchange, at: ServedVersion, listed: WatchedQuery): WatchedQuery {
+    const signed = listed.signed === undefined ? undefined : this.#signer.verify(listed.signed, at.revision)
+    if (signed !== undefined) return { ...signed, lastEventId: listed.lastEventId }
+    // The client of Instar 0.5.0 sends no signatures. Refusing it would cost a page one connection for each watch. So a class that 0.5.0
+    // has built accepts unsigned queries, if it is made for browsers.
+    const { facades } = this.#init.served()
+    const isForBrowsers = this.#init.assets?.() !== undefined || facades.some(each => each.usesHeaders)
+    if (isForBrowsers && member === undefined && facades.some(each => each.hasUnsignedWatches)) return listed
+    throw new CallError('UnknownMethod', {
+      message:
+        'A shared stream needs a valid signature for each query: get one at the route of the query, or watch it there.'
+    })
   }
 
   #start(exchange: AdmittedHttpExchange, at: ServedVersion, queries: readonly WatchedQuery[]): void {

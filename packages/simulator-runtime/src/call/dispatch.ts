@@ -167,6 +167,7 @@ export function describeFacade(code: FacadeCode): FacadeDescription {
     ...(code.readEntry && { hasReadEntry: true }),
     ...(code.collections.size > 0 && { indexes: listIndexDefinitions(code.collections) }),
     ...(code.usesHeaders === true && { usesHeaders: true }),
+    ...(code.hasUnsignedWatches === true && { hasUnsignedWatches: true }),
     methods: [...code.methods.values()].map(({ name, kind, disallowed, http, grpc, run }) => ({
       name,
       kind,

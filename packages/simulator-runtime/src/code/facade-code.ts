@@ -77,6 +77,7 @@ export function buildObjectCode(definition: BundleDefinition, plan: HostPlan): F
   const place = {
     usesHeaders: code.headers,
     endsAtRedirect: code.endsAtRedirect,
+    hasUnsignedWatches: code.signsQueries !== true,
     isExtension,
     revision,
     version,

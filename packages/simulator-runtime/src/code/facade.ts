@@ -56,6 +56,8 @@ export interface FacadeCode {
   readonly usesHeaders?: boolean | undefined
   /** Whether `ctx.redirect` ends the method. It does not in a bundle of Instar 0.5.0. */
   readonly endsAtRedirect?: boolean | undefined
+  /** Whether Instar 0.5.0 has built the class. Its pages cannot get signed queries. */
+  readonly hasUnsignedWatches?: boolean | undefined
   /** The validator of the operator's configuration. Its output becomes `ctx.config`. */
   readonly config: ClassDefinition['config']
   /**

@@ -86,6 +86,8 @@ export interface ClassDefinition<C extends Contract = Contract, Collections = Co
   readonly headers?: true
   /** Present if `ctx.redirect` ends a method. The classes of Instar 0.5.0 lack this field, and run on after a redirect. */
   readonly endsAtRedirect?: true
+  /** Present if the pages of the class watch only signed queries. The classes of Instar 0.5.0 lack this field. */
+  readonly signsQueries?: true
   /** See {@link MemberOptions}. */
   readonly onMembersChanged?: string
   /** Present if the state is stored in files, as it is for a program. Only the build reads this field. */
@@ -129,6 +131,7 @@ export function defineClass<
     ...(turnedOff.length > 0 && { turnedOff }),
     contract,
     ...(options.headers === true && { headers: true, endsAtRedirect: true }),
+    signsQueries: true,
     implementation: implementation as ClassDefinition['implementation'],
     ...omitUndefined({
       config,

@@ -2,4 +2,4 @@
 export { parseTaggedJson, toTaggedJson } from '../codec/tagged-json.js'
 export { routeArgumentToHttpRequest } from '../contract/route-url.js'
 export { filterByFingerprint, findMethodWithOpaqueSchema, fingerprintContract } from './fingerprint.js'
-export { subscriptionsPerStreamMax, type WatchedQuery } from './watched-query.js'
+export { signedQueryMediaType, subscriptionsPerStreamMax, type WatchedQuery } from './watched-query.js'
