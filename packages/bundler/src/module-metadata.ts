@@ -89,6 +89,8 @@ export interface ModuleMetadata {
    * module does not redirect.
    */
   readonly afterRedirect?: 'ends' | 'continues' | undefined
+  /** Whether a shared event stream may run unsigned queries. It may if the class is for browsers, and has the functions of Instar 0.5.0. */
+  readonly hasUnsignedWatches?: true
   /** The folder of the new class's assets, and the file that defines that class. Both are relative to the module's folder. */
   readonly assets?: { readonly folder: string; readonly definedIn: string }
   /** How to run the class, if it is an external program. */
@@ -218,7 +220,9 @@ function summarizeDerivation(
   return { refusable, diff, ...(!hasOwnTransform && { stored }), ...omitUndefined({ inPlace }) }
 }
 
-function summarizeOptions(code: Partial<ClassDefinition>): Pick<ModuleMetadata, 'options' | 'turnedOff'> {
+function summarizeOptions(
+  code: Partial<ClassDefinition>
+): Pick<ModuleMetadata, 'options' | 'turnedOff' | 'hasUnsignedWatches'> {
   const { onMembersChanged, calls = [] } = code
   const flags = (['assets', 'headers', 'initialize', 'readEntry'] as const).filter(name => code[name] !== undefined)
   const called = calls.map(each => ('contract' in each ? each.contract : each).name).join(', ') || undefined
@@ -227,7 +231,12 @@ function summarizeOptions(code: Partial<ClassDefinition>): Pick<ModuleMetadata, 
     ...omitUndefined({ onMembersChanged, calls: called, config: listRequiredConfig(code)?.join(', ') })
   }
   const turnedOff = [...(code.turnedOff ?? []), ...(code.calls?.length === 0 ? ['calls'] : [])]
-  return { ...(Object.keys(options).length > 0 && { options }), ...(turnedOff.length > 0 && { turnedOff }) }
+  const isForBrowsers = flags.includes('assets') || flags.includes('headers')
+  return {
+    ...(Object.keys(options).length > 0 && { options }),
+    ...(turnedOff.length > 0 && { turnedOff }),
+    ...(isForBrowsers && code.signsQueries !== true && { hasUnsignedWatches: true })
+  }
 }
 
 /** Lists the runtime capabilities that a class and its upgrade need because of their options. */

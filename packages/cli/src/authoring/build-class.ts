@@ -52,6 +52,10 @@ export async function toBuiltClass(
       )
     const { attempts = [] } = facts
     const hints = attempts.length === 0 ? [] : [`When ${entry} was loaded, ${describeForbiddenActions(attempts)}.`]
+    if (facts.hasUnsignedWatches)
+      hints.push(
+        `A proxy's rules for paths do not protect the queries of ${entry}: update @instar/simulator-runtime and @instar/client in your project.`
+      )
     const builtProgram = facts.program && (await buildProgram(facts.program, resolve(entry)))
     const { addAssetsToBundle } = await import('@instar/bundler')
     const built = facts.assets ? await addAssetsToBundle(code, { ...options, ...facts.assets, entry }) : code
