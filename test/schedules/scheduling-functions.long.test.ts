@@ -65,9 +65,10 @@ test(`${2 + zones.length} peers in two regions and three time zones follow the f
   await network.upgrade(ada, { modules: [twinModule], schedule: join(folder, 'europe-first.ts') })
   await committed(ada)
   for (const peer of others) await waits(peer, 'Europe goes first: 50 % done')
-  expect(await instar('why', '--data', others[0]!.dataDirectory)).toMatch(
-    /Europe goes first.*\n.*\(waiting\): an operator has put it on hold/
-  )
+  // The peer on hold first announces its rehearsal.
+  await expect
+    .poll(() => instar('why', '--data', others[0]!.dataDirectory), { timeout: 120_000 })
+    .toMatch(/Europe goes first.*\n.*\(waiting\): an operator has put it on hold/)
 
   await ben.control.resume('all')
   for (const peer of network.peers) await committed(peer)

@@ -6,7 +6,7 @@ import { modules } from '../fixtures/faulty/modules.js'
 import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
 import { contains, insert, listScratchFolder, publish, startPeers, untilPhase } from './rehearse-state.js'
 
-it('prevents a transform that fails on the state of this peer, and reports why', { timeout: 120_000 }, async () => {
+it('prevents a transform that fails on the state of this peer, and reports why', async () => {
   const [peer] = await startPeers('peer')
   for (const element of [1, 13]) await insert(peer!, element)
   await publish(peer!, modules.transformThrows)
@@ -20,7 +20,7 @@ it('prevents a transform that fails on the state of this peer, and reports why',
   expect(await listScratchFolder(peer!)).toEqual([])
 })
 
-it('holds a patch whose readEntry refuses a stored entry, until that entry is gone', { timeout: 120_000 }, async () => {
+it('holds a patch whose readEntry refuses a stored entry, until that entry is gone', async () => {
   const [peer] = await startPeers('peer')
   for (const element of [1, 13]) await insert(peer!, element)
   await publish(peer!, modules.patchRefusesEntry)
@@ -53,35 +53,60 @@ export const notes = check => defineClass(contract, class {
 const entries = async ({ key, value }, { newState }) => { if (key.startsWith('notes')) await newState.put(key, value) }
 export const purge = more => defineUpgrade({ from: contract, to: notes(), transform: { entries, startsEmpty: true }, ...more })`
 
-it(
-  'stops a patch that fails a recent query, and a transform with an undeclared loss',
-  { timeout: 180_000 },
-  async () => {
-    const module = (code: string): string => `import { notes, purge } from './notes.ts'\nexport default ${code}`
-    const author = await AuthorWorkspace.with({
-      'notes.ts': notes,
-      'first.ts': module('notes()'),
-      'throws.ts': module('notes(password => { throw new Error(password) })'),
-      'forgets.ts': module('purge()'),
-      'drops.ts': module(`purge({ drops: ['drafts'] })`)
-    })
-    const [peer] = await author.start('--class first.ts', 1)
-    await peer.until('serves', ({ served }) => served !== undefined)
-    expect(await fetchJson(peer, '/count', ['hunter2'])).toBe(10)
+it('stops a patch that fails a recent query, and a transform with an undeclared loss', async () => {
+  const module = (code: string): string => `import { notes, purge } from './notes.ts'\nexport default ${code}`
+  const author = await AuthorWorkspace.with({
+    'notes.ts': notes,
+    'first.ts': module('notes()'),
+    'throws.ts': module('notes(password => { throw new Error(password) })'),
+    'forgets.ts': module('purge()'),
+    'drops.ts': module(`purge({ drops: ['drafts'] })`)
+  })
+  const [peer] = await author.start('--class first.ts', 1)
+  await peer.until('serves', ({ served }) => served !== undefined)
+  expect(await fetchJson(peer, '/count', ['hunter2'])).toBe(10)
 
-    expect(await author.fail(1, `release throws.ts ${quickReleaseOptions}`)).toContain('count answers with status 500')
-    expect(JSON.stringify(await peer.status())).not.toContain('hunter2')
-    expect(await author.fail(1, `release forgets.ts --back copy ${quickReleaseOptions}`)).toContain(
-      'entries: 3 entries before, 0 after'
-    )
-    expect(await fetchJson(peer, '/count', ['hunter2'], 1)).toBe(10)
+  expect(await author.fail(1, `release throws.ts ${quickReleaseOptions}`)).toContain('count answers with status 500')
+  expect(JSON.stringify(await peer.status())).not.toContain('hunter2')
+  expect(await author.fail(1, `release forgets.ts --back copy ${quickReleaseOptions}`)).toContain(
+    'entries: 3 entries before, 0 after'
+  )
+  expect(await fetchJson(peer, '/count', ['hunter2'], 1)).toBe(10)
 
-    await author.succeed(`release drops.ts --back copy ${quickReleaseOptions}`)
-    expect((await peer.status()).replay).toMatchObject({ version: 4, differences: [] })
-    expect(await fetchJson(peer, '/count', ['hunter2'], 1)).toBe(7)
-    expect(await listScratchFolder(peer)).toEqual([])
-  }
-)
+  await author.succeed(`release drops.ts --back copy ${quickReleaseOptions}`)
+  expect((await peer.status()).replay).toMatchObject({ version: 4, differences: [] })
+  expect(await fetchJson(peer, '/count', ['hunter2'], 1)).toBe(7)
+  expect(await listScratchFolder(peer)).toEqual([])
+})
+
+const rooms = `
+import { defineClass, defineContract, defineUpgrade, query } from '@instar/simulator-runtime'
+import * as z from 'zod'
+const contract = name => defineContract('Rooms', { [name]: query(z.tuple([]), z.boolean()) })
+const initialize = async state => { for (let n = 0; n < 10; n++) await state.put('rooms:' + n, { isArchived: n < 3 }) }
+class Old { isOpen() { return true } }
+class New { isReady() { return true } }
+export const first = defineClass(contract('isOpen'), Old, { initialize })
+const map = async ({ key, value }, { newState }) => { if (!value.isArchived) await newState.put(key + '/general', value) }
+export const twin = more =>
+  defineUpgrade({ from: first, to: defineClass(contract('isReady'), New, { initialize: false }), twin: { map, future: New, past: Old }, ...more })`
+
+it('stops a twin whose `map` skips some entries, unless the authors declare that', async () => {
+  const module = (code: string): string => `import { first, twin } from './rooms.ts'\nexport default ${code}`
+  const author = await AuthorWorkspace.with({
+    'rooms.ts': rooms,
+    'first.ts': module('first'),
+    'skips.ts': module('twin()'),
+    'drops.ts': module(`twin({ drops: ['rooms'] })`)
+  })
+  const [peer] = await author.start('--class first.ts', 1)
+  expect(await author.fail(1, `release skips.ts ${quickReleaseOptions}`)).toContain(
+    'entries: 10 entries before, 7 after'
+  )
+  expect((await peer.status()).running).toMatchObject({ version: 1 })
+  await author.succeed(`release drops.ts ${quickReleaseOptions}`)
+  expect((await peer.status()).running).toMatchObject({ version: 3 })
+})
 
 const tags = `
 import { change, collection, command, defineClass, defineContract, defineUpgrade, query } from '@instar/simulator-runtime'
@@ -99,28 +124,24 @@ export const first = define(Old)
 const changes = [change(Old, New, { up: n => 'n_' + n, down: id => Number(id.slice(2)) })]
 export const upgrade = more => defineUpgrade({ from: first, to: define(New), changes, ...more })`
 
-it(
-  'stops a conversion that hides records from a recent query, unless it declares that',
-  { timeout: 180_000 },
-  async () => {
-    const module = (code: string): string => `import { first, upgrade } from './tags.ts'\nexport default ${code}`
-    const author = await AuthorWorkspace.with({
-      'tags.ts': tags,
-      'first.ts': module('first'),
-      'hides.ts': module('upgrade()'),
-      'declares.ts': module(`upgrade({ loses: { get: 'the old tags' } })`)
-    })
-    const [peer] = await author.start('--class first.ts', 1)
-    await peer.until('serves', ({ served }) => served !== undefined)
-    await peer.control.call({ method: 'put', args: [1, 'hunter2'], version: 1, timeoutMs: 20_000 })
-    expect(await fetchJson(peer, '/get', [1])).toBe('hunter2')
+it('stops a conversion that hides records from a recent query, unless it declares that', async () => {
+  const module = (code: string): string => `import { first, upgrade } from './tags.ts'\nexport default ${code}`
+  const author = await AuthorWorkspace.with({
+    'tags.ts': tags,
+    'first.ts': module('first'),
+    'hides.ts': module('upgrade()'),
+    'declares.ts': module(`upgrade({ loses: { get: 'the old tags' } })`)
+  })
+  const [peer] = await author.start('--class first.ts', 1)
+  await peer.until('serves', ({ served }) => served !== undefined)
+  await peer.control.call({ method: 'put', args: [1, 'hunter2'], version: 1, timeoutMs: 20_000 })
+  expect(await fetchJson(peer, '/get', [1])).toBe('hunter2')
 
-    expect(await author.fail(1, `release hides.ts --no-check ${quickReleaseOptions}`)).toContain(
-      'get has another result after the conversion'
-    )
-    expect(JSON.stringify(await peer.status())).not.toContain('hunter2')
-    expect(await fetchJson(peer, '/get', [1], 1)).toBe('hunter2')
+  expect(await author.fail(1, `release hides.ts --no-check ${quickReleaseOptions}`)).toContain(
+    'get has another result after the conversion'
+  )
+  expect(JSON.stringify(await peer.status())).not.toContain('hunter2')
+  expect(await fetchJson(peer, '/get', [1], 1)).toBe('hunter2')
 
-    await author.succeed(`release declares.ts --no-check ${quickReleaseOptions}`)
-  }
-)
+  await author.succeed(`release declares.ts --no-check ${quickReleaseOptions}`)
+})

@@ -91,10 +91,10 @@ describe('an upgrade with a transform', () => {
   })
 })
 
-it('a twin is not rehearsed on a copy, because it is built while calls are served', () => {
+it('a twin is rehearsed on a copy, so that its data is counted', () => {
   const { simulation, peer, plans } = start(() => undefined, twinUpgrade)
   simulation.run(() => peer.isSettledAt(2))
-  expect(plans).toEqual([])
+  expect(plans.map(each => each.object.version)).toEqual([2])
 })
 
 describe('an upgrade with a reverse transform', () => {

@@ -185,6 +185,37 @@ export class EntryConverter {
   }
 }
 
+/**
+ * Yields the keys that {@link EntryConverter.listDropped} would yield after a conversion, but writes nothing. It calls the mapping twice
+ * for each entry, so that it need not hold the skipped keys in memory. @throws the errors of the author's function, and the abort reason
+ */
+export async function* listSkippedKeys(
+  mapping: StateMapping,
+  db: StateDatabase,
+  source: ByteKey,
+  signal: AbortSignal
+): AsyncGenerator<ByteKey> {
+  const readByOthers = new Set<ByteKey>()
+  async function* listKeysWithoutOutput(): AsyncGenerator<ByteKey> {
+    for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(source)))) {
+      signal.throwIfAborted()
+      for (const [key, value] of part) {
+        const written: ByteKey[] = []
+        const read = (other: ByteKey): Buffer | undefined => {
+          if (other !== key) readByOthers.add(other)
+          return db.getSync(byteKeyToBuffer(other))
+        }
+        const write = (each: ByteKey): void => void written.push(each)
+        await mapping.apply(key, value, { old: { ...forbiddenAccess, read }, made: { ...forbiddenAccess, write } })
+        if (written.length === 0) yield key
+      }
+    }
+  }
+  let isAnySkipped = false
+  for await (const key of listKeysWithoutOutput()) isAnySkipped ||= !readByOthers.has(key)
+  if (isAnySkipped) for await (const key of listKeysWithoutOutput()) if (!readByOthers.has(key)) yield key
+}
+
 const noReaders: ReadonlySet<ByteKey> = new Set()
 
 const forbiddenAccess: StateAccess = {

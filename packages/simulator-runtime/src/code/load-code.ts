@@ -290,7 +290,8 @@ function buildStepCode(definition: BundleDefinition, step: UpgradeStep): Upgrade
       return isReused ? { ...code, verify: undefined } : code
     }
     case 'mapping':
-      return { ...code, map: requireTwinMapping(definition) }
+      // A twin that Instar 0.5.0 has built can have `verify`. It would compare states that callers have changed since `map`.
+      return { ...code, verify: undefined, map: requireTwinMapping(definition) }
     case 'whole':
       if (typeof transform === 'function') return { ...code, transform }
       throw new TypeError('the descriptor names a transform, but the upgrade has none')

@@ -1,5 +1,4 @@
 import { invariant, type ConversionLayout, type StateMeta, type UpgradeStep } from '@instar/formats'
-import type { EntryConverter } from '../build/entry-converter.js'
 import {
   createRollbackStateMapping,
   createTwinStateMapping,
@@ -7,7 +6,7 @@ import {
 } from '../build/state-mapping.js'
 import type { UpgradeStepCode } from '../code/load-code.js'
 import { buildInitialState } from '../build/initial-state.js'
-import { WriteLayer } from '../state/write-layer.js'
+import { WriteLayer, type ByteKey } from '../state/write-layer.js'
 import type { StoredMetaRecord } from '../state/meta.js'
 import {
   collectReferencedKeySpaces,
@@ -48,7 +47,7 @@ export interface ApplyHostPlanInit extends ConversionsInit {
   readonly onChanged?: (change: StateVersionChange, oldDb: StateDatabase) => Promise<void>
   /**
    * Called after each transform of an upgrade, while its input and output states still exist, so that a rehearsal can count their entries.
-   * It is not called for the `map` function of a twin upgrade.
+   * It is not called for a twin that has already built its state.
    */
   readonly onTransformed?: ((transformed: CompletedTransform) => Promise<void>) | undefined
 }
@@ -60,8 +59,10 @@ export interface CompletedTransform {
   /** The collections of the two states, as the transform's code declares them. */
   readonly collections: UpgradeStepCode['collections']
   readonly derived: UpgradeStepCode['derived']
-  /** The converter of an entry-by-entry transform. Undefined if the transform is a single function over the whole state. */
-  readonly run: EntryConverter | undefined
+  /** Lists the entries that an entry-by-entry transform has dropped. Undefined if the transform is a single function over the whole state. */
+  readonly run:
+    | { listDropped(db: StateDatabase, source: ByteKey, signal: AbortSignal): AsyncIterable<ByteKey> }
+    | undefined
   /** Present after a conversion in place. Both states then have the same key space, and only `oldDb` shows the old one. */
   readonly inPlace?: Pick<InPlaceMapping, 'checked'> & {
     readonly layout: ConversionLayout
@@ -189,8 +190,7 @@ async function runUpgradeTransforms(
       name,
       await createUpgradeWork(init, step, code, { ...from, spaces: { ...from.spaces, object } }, next)
     )
-    if (code.map === undefined)
-      await init.onTransformed?.({ old: object, made: next, collections: code.collections, derived: code.derived, run })
+    await init.onTransformed?.({ old: object, made: next, collections: code.collections, derived: code.derived, run })
     object = next.object
   }
 }

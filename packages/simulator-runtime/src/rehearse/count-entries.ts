@@ -170,15 +170,17 @@ function compareTables(before: OldTables, after: StateTables, init: ComparisonIn
     const successor = successors.get(table.name)
     const next = after.tables.get(successor?.name ?? table.name)
     const rows = next?.rows ?? 0
+    // If the dropped entries are known, added entries must not hide them.
+    const remaining = dropped === undefined ? rows : table.rows - (dropped.get(table.name)?.count ?? 0)
     // An entry that is neither dropped nor in its table has moved, and may have taken any value with it.
-    const moved = dropped === undefined ? 0 : Math.max(0, table.rows - (dropped.get(table.name)?.count ?? 0) - rows)
+    const moved = Math.max(0, remaining - rows)
     const columns = (successor?.fields ?? []).flatMap(field => {
       const column = next?.columns.find(each => each.name === field.new)
       // A declared loss of precision can make all values equal. So `loses` excuses that, but it does not excuse emptied cells.
       const varies = column?.varies === true || moved > 0 || successor?.isDerived === true
       return column === undefined ? [] : [{ name: field.old, filled: column.filled + moved, varies }]
     })
-    return { ...table, rows: rows + moved, columns }
+    return { ...table, rows: remaining, columns }
   })
   const taken = new Set(filled.flatMap(({ name }) => [name, successors.get(name)?.name ?? name]))
   // The rows of a new table must not explain a loss if the dropped entries are known.
@@ -198,7 +200,7 @@ function toLoss({ check, subject: name, amounts = { before: 0, after: 0 } }: Fin
 }
 
 async function* listDroppedEntries(old: CountedState, run: NonNullable<CompletedTransform['run']>) {
-  for await (const key of run.listDropped(old.db, toKeySpacePrefix(old.space)))
+  for await (const key of run.listDropped(old.db, toKeySpacePrefix(old.space), old.signal))
     yield [key, readSameKey(old, key) ?? Buffer.alloc(0)] as const
 }
 

@@ -8,7 +8,7 @@ import {
 } from '@instar/formats'
 import { defaultHostLimits } from '../default-limits.js'
 import type { HostRuntimeInit } from '../host-types.js'
-import { applyHostPlanToState } from '../open/apply-plan.js'
+import { applyHostPlanToState, type CompletedTransform } from '../open/apply-plan.js'
 import { listStayingPrefixes } from '../build/in-place-mapping.js'
 import { ConvertingDatabase } from '../conversion/converting-database.js'
 import { mountConversions } from '../open/conversions.js'
@@ -18,6 +18,7 @@ import type { ByteKey } from '../state/write-layer.js'
 import { type LoadedCode, loadHostPlanCode, mapKeySpacesToCode } from '../code/load-code.js'
 import { readMetaRecord } from '../state/meta.js'
 import { rehearseStateRollback, type RollbackRehearsalResult } from './rehearse-rollback.js'
+import { describeBuiltTwin } from './built-twin.js'
 import { countDataLostByTransform } from './count-entries.js'
 import {
   runAuthorVerifyFunction,
@@ -166,6 +167,13 @@ export class TransformRehearsal {
     const { steps } = this.#code
     let count: DataCount | undefined
     let checked: EntryTotals = { entries: 0, bytes: 0 }
+    const onTransformed = async (transformed: CompletedTransform): Promise<void> => {
+      checked = transformed.inPlace?.checked ?? checked
+      if (counts === undefined) return
+      // Limit the count's time, because a rehearsal that times out would fail the version.
+      const init = { ...counts, db, signal: AbortSignal.timeout(this.#init.plan.limits.transformMs) }
+      count = await watch.runUntimed(() => countDataLostByTransform(init, transformed, count))
+    }
     const meta = await applyHostPlanToState({
       ...this.#init,
       db,
@@ -180,16 +188,12 @@ export class TransformRehearsal {
           progress.stage === 'transforming' ? { ...progress, ...omitUndefined({ total }) } : progress
         )
       },
-      onTransformed: async transformed => {
-        checked = transformed.inPlace?.checked ?? checked
-        if (counts === undefined) return
-        // Limit the count's time, because a rehearsal that times out would fail the version.
-        const init = { ...counts, db, signal: AbortSignal.timeout(this.#init.plan.limits.transformMs) }
-        count = await watch.runUntimed(() => countDataLostByTransform(init, transformed, count))
-      },
+      onTransformed,
       onChanged: async (change, oldDb) => {
         const stepCode = steps.get(change.to.current)
         if (stepCode === undefined) return
+        const twin = describeBuiltTwin(stepCode, change)
+        if (twin !== undefined) await onTransformed(twin)
         await watch.runUntimed(() =>
           runAuthorVerifyFunction({ db, directory: this.#init.stateDirectory }, stepCode, change, oldDb)
         )
@@ -208,8 +212,8 @@ export class TransformRehearsal {
   }
 
   /**
-   * Checks that each version that the peer will serve can read its state. If `replay` has already checked a state, this method only counts
-   * that state's entries.
+   * Checks that each version that the peer will serve can read its state. Two kinds of state are only counted: one that `replay` has
+   * already checked, and that of an old version's twin, because no upgrade writes it.
    */
   async #verifyStates(
     place: ScannedDatabase,
@@ -221,7 +225,8 @@ export class TransformRehearsal {
     invariant(code !== undefined, 'a rehearsal loads its code before it runs it')
     const checked = new Set(replayed && mapKeySpacesToCode(replayed.spaces, code).values())
     for (const [space, facade] of mapKeySpacesToCode(spaces, code)) {
-      const { entries, bytes } = await verifyEntriesAreReadable(place, space, checked.has(facade) ? undefined : facade)
+      const isChecked = checked.has(facade) || (facade.role === 'past' && facade.model === 'twin')
+      const { entries, bytes } = await verifyEntriesAreReadable(place, space, isChecked ? undefined : facade)
       found.entries += entries
       found.bytes += bytes
       if (entries > 0 && facade.readEntry === undefined)

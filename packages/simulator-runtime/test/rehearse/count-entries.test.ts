@@ -13,6 +13,7 @@ import {
   query,
   type CollectionDefinitions,
   type EntriesTransform,
+  type Mapping,
   type Transform
 } from '../../src/index.js'
 import { createTestObject, type TestObjectInit } from '../../src/testing/index.js'
@@ -33,7 +34,8 @@ async function count(
   stored: Stored,
   upgrade: TestObjectInit['versions'][1],
   declared: string[] = [],
-  collections: CollectionDefinitions = {}
+  collections: CollectionDefinitions = {},
+  isIntroduced = true
 ) {
   const directory = await mkdtemp(join(tmpdir(), 'instar-count-'))
   const first = defineClass(from, Idle, {
@@ -47,7 +49,7 @@ async function count(
   })
   const object = await createTestObject({ versions: [first, upgrade], directory })
   onTestFinished(() => object.close().then(() => rm(directory, { recursive: true })))
-  await object.introduce(2)
+  if (isIntroduced) await object.introduce(2)
   const rehearsal = await object.rehearse(2)
   return (await rehearsal.run({ declared })).count
 }
@@ -90,6 +92,24 @@ describe('the count of a transform by entries', () => {
       if (key === 'name') await newState.put(key, fetched)
     }
     expect(await losses({ address: 1, name: 2, phone: 3 }, { entries })).toEqual(['entries 3 → 2'])
+  })
+
+  it('lets no added entries hide a loss', async () => {
+    const entries: EntriesTransform['entries'] = async ({ key, value }, { newState }) => {
+      if (Number(key) >= 50) for (const part of ['a', 'b']) await newState.sublevel('users').put(key + part, value)
+    }
+    expect(await losses(users, { entries })).toEqual(['entries 100 → 50'])
+  })
+
+  it('accepts a hand-made index that is rebuilt with other keys', async () => {
+    const index = Object.fromEntries(Array.from({ length: 100 }, (_, n) => [`!byTeam!red/${n}`, true]))
+    const members = Object.fromEntries(Array.from({ length: 100 }, (_, n) => [`!users!${n}`, { team: 'red' }]))
+    const entries: EntriesTransform['entries'] = async ({ sublevel, key, value }, { newState }) => {
+      if (sublevel[0] !== 'users') return
+      await newState.sublevel('users').put(key, value)
+      await newState.sublevel('byTeam').put(`red/${key.padStart(6, '0')}`, true)
+    }
+    expect(await losses({ ...members, ...index }, { entries })).toEqual([])
   })
 
   it('keeps an entry that moves to the past simulation object', async () => {
@@ -365,5 +385,66 @@ describe('the count of collections', () => {
       transform: () => undefined
     })
     expect(summarise(await count(numbered('!jobs!', 20), upgrade, [], collections))).toEqual(['jobs 20 → 0'])
+  })
+})
+
+describe.each([
+  ['has built its state', true],
+  ['builds its state at the switch', false]
+])('the count of a twin that %s', (_, isIntroduced) => {
+  async function lossesOfTwin(stored: Stored, map: Mapping, declared?: string[]) {
+    const upgrade = defineUpgrade({ from, to: defineClass(to, Idle), twin: { map, future: Idle, past: Idle } })
+    return summarise(await count(stored, upgrade, declared, {}, isIntroduced))
+  }
+  const skipping =
+    (skipped: number): Mapping =>
+    async ({ key }, { newState }) => {
+      if (Number(key) >= skipped) await newState.put(`member/${Number(key) + 1000}`, true)
+    }
+
+  it.each([
+    [0, []],
+    [9, []],
+    [10, ['entries 100 → 90']]
+  ])('reports a loss from a tenth on: `map` skips %i of 100', async (skipped, expected) => {
+    expect(await lossesOfTwin(users, skipping(skipped))).toEqual(expected)
+  })
+
+  it('names a declared loss, so that the peer accepts it', async () => {
+    expect(await lossesOfTwin(users, skipping(50), ['users'])).toEqual(['users 100 → 50'])
+  })
+
+  it('keeps an entry that another call fetches, but not one that fetches only itself', async () => {
+    const map: Mapping = async ({ key }, { oldState, newState }) => {
+      const fetched = await oldState.get(key === 'name' ? 'address' : key)
+      if (key === 'name') await newState.put(key, fetched)
+    }
+    expect(await lossesOfTwin({ address: 1, name: 2, phone: 3 }, map)).toEqual(['entries 3 → 2'])
+  })
+})
+
+describe('the rehearsal of a twin', () => {
+  const map: Mapping = ({ key, value }, { newState }) => newState.put(key, value)
+  const twin = { map, future: Idle, past: Idle }
+
+  it('accepts an entry that an older class refuses, because the upgrade leaves the state of that class alone', async () => {
+    const readEntry = () => expect.unreachable('an entry of an older release')
+    const first = defineClass(from, Idle, { readEntry, initialize: state => state.put('name', 1) })
+    const second = defineUpgrade({ from: first, to: defineClass(to, Idle), twin })
+    const third = defineUpgrade({ from: to, to: defineClass(contract('Newest'), Idle), twin })
+    const directory = await mkdtemp(join(tmpdir(), 'instar-count-'))
+    const object = await createTestObject({ versions: [first, second, third], directory })
+    onTestFinished(() => object.close().then(() => rm(directory, { recursive: true })))
+    for (const version of [2, 3]) {
+      await object.introduce(version)
+      const { count } = await (await object.rehearse(version)).run({ declared: [] })
+      expect(summarise(count)).toEqual([])
+      await object.upgrade()
+    }
+  })
+
+  it('skips the `verify` of a twin that 0.5.0 has built, because callers have already changed the new state', async () => {
+    const upgrade = defineUpgrade({ from, to: defineClass(to, Idle), twin })
+    expect(summarise(await count(users, { ...upgrade, verify: () => expect.unreachable() }))).toEqual([])
   })
 })

@@ -141,7 +141,7 @@ function needsRehearsal({ log, lineage, running }: Readonly<PeerState>, version:
   if (lineage && classifyCollectionChange(log, lineage, running, version) === 'changes') return true
   const upgrade = lineage === undefined ? undefined : findClassUpgrade(log, lineage, version)
   if (serviceTraitsOf(upgrade).takesSnapshot) return true
-  return upgrade?.transform === 'whole' || upgrade?.transform === 'entries' || upgrade?.back === 'transform'
+  return upgrade !== undefined && (upgrade.transform !== 'none' || upgrade.back === 'transform')
 }
 
 /** Returns the request to replay sampled entries and queries, if the upgrade needs no full rehearsal on the real state. */

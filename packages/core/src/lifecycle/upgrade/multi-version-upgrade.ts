@@ -74,7 +74,7 @@ function maybeRehearseOnCopy(context: StepContext, walk: MultiVersionUpgrade, ha
  */
 function findCountRequest(state: PeerState, { to }: MultiVersionUpgrade): DataCountRequest | undefined {
   const { steps } = buildHostPlan(state, hostGoalForVersion(state, to), 0)
-  const counted = steps.filter(({ transform }) => transform === 'whole' || transform === 'entries')
+  const counted = steps.filter(({ transform }) => transform !== 'none')
   return counted.flatMap(step => buildDataCountRequest(state, step.to) ?? []).at(-1)
 }
 
