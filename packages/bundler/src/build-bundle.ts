@@ -33,7 +33,7 @@ export interface BuiltBundle extends Bundle {
  * Builds one ES module from an author's module and everything that it imports, including Instar's own authoring functions. So the bundle
  * runs on peers without installed packages. Equal sources always give the same bundle id, in any folder.
  *
- * @throws InstarError BundleBuildFailed, with the first errors of the compiler
+ * @throws InstarError BadInput if the module does not exist, and BundleBuildFailed with the first errors of the compiler
  */
 export async function buildBundle(init: BuildBundleInit): Promise<BuiltBundle> {
   const source = resolve(init.entry)
@@ -64,7 +64,7 @@ export function createModuleBundle(entry: string, bytes: Uint8Array, others: Bun
 
 type CompilerOutput = BuildResult<{ write: false; metafile: true }>
 
-/** Compiles the module at the absolute path `source`. @throws InstarError BundleBuildFailed */
+/** Compiles the module at the absolute path `source`. @throws InstarError BadInput, BundleBuildFailed */
 async function compileModule(source: string, { forDebugger, onSource }: BuildBundleInit): Promise<CompilerOutput> {
   const mapped: BuildOptions = {
     sourcemap: 'external',
@@ -133,9 +133,9 @@ export function createBaseCompilerOptions(source: string): BuildOptions {
   }
 }
 
-/** Runs the compiler. `options` override the defaults, which suit class bundles. @throws InstarError BundleBuildFailed */
+/** Runs the compiler. `options` override the defaults, which suit class bundles. @throws InstarError BadInput, BundleBuildFailed */
 export async function runEsbuild(source: string, options: BuildOptions): Promise<CompilerOutput> {
-  if (!existsSync(source)) throw new InstarError('BundleBuildFailed', `There is no module ${source} to build.`)
+  if (!existsSync(source)) throw new InstarError('BadInput', `There is no module ${source} to build: check its path.`)
   try {
     return await build({
       ...createBaseCompilerOptions(source),

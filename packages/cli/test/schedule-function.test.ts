@@ -30,6 +30,14 @@ afterAll(async () => {
   await rm(folder, { recursive: true })
 })
 
+it.each([
+  ['a class', 'network create --data other --keys other-keys --no-passphrase --class absent.ts'],
+  ['an upgrade', 'upgrade build --title Two absent.ts'],
+  ['a scheduling function', `upgrade build --title Two --schedule absent.ts ${example('v2-twin')}`]
+])('the missing module of %s is a wrong argument', async (_, words) => {
+  expect(await instar(words)).toMatchObject({ code: 2, err: expect.stringContaining('absent.ts') as string })
+})
+
 it('the build warns about a function that fails for a peer without labels', () => {
   expect(built.hints.join()).toMatch(/mine\.ts failed in a test call.*TypeError.*\(line 2\)/)
 })
