@@ -1,0 +1,36 @@
+import { isStatePreservingVersion, type TestVersions } from '@instar/simulator-runtime/internal'
+import { describe, expect, it } from 'vitest'
+import { createSeededRandom, seed as runSeed } from '../draw.js'
+import { releaseHistoryCount } from '../../packages/check/src/release/check-release.js'
+import type { ReleaseTerms } from '../../packages/check/src/release/release-checker.js'
+import { judgeRelease } from '../../packages/check/test/release/verdict.js'
+import { historyCounts, upgrades } from './all-correct.js'
+
+describe(`with 20 seeds (INSTAR_SEED=${runSeed}), the check of a release lets each step pass in`, () => {
+  it.each(upgrades)('%s', async (name, upgrade) => {
+    const random = createSeededRandom(`release ${name}`)
+    // These lists hold definitions, and no paths of modules.
+    const versions = upgrade.versions as TestVersions
+    const specifications = (upgrade.specifications ?? []) as NonNullable<Parameters<typeof judgeRelease>[3]>
+    const steps = versions.slice(1).map((next, i) => [versions[i]!, next] as const)
+    for (const [running, released] of steps) {
+      const names = new Set([running, released].map(each => (each.instar === 'class' ? each : each.to).contract))
+      const calls = specifications.filter(each => each?.instar === 'calls' && names.has(each.contract))
+      for (const count of historyCounts) {
+        const search = { seed: Math.floor(random() * 2 ** 31), histories: Math.min(count, releaseHistoryCount) }
+        const { fault } = await judgeRelease(running, released, toTerms(released), calls, search)
+        expect(fault, JSON.stringify(search)).toBeUndefined()
+      }
+    }
+  })
+})
+
+/** Returns the terms that `instar release` chooses by default, as far as `judgeRelease` does not assume them. */
+function toTerms(released: TestVersions[number]): Partial<ReleaseTerms> {
+  if (released.instar === 'class' || isStatePreservingVersion(released)) return { sharesState: true }
+  const { reverse, map } = released
+  return {
+    rollsBackData: (reverse ?? map) !== undefined,
+    losesInRollback: reverse !== undefined && reverse.loses !== 'nothing'
+  }
+}
