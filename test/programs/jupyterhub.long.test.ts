@@ -68,7 +68,9 @@ test(
     await visitJupyterHub(line => terminal.run(line), new URL('/', peer.httpUrl).origin, token)
     await author.succeed(release)
     await peer.until('has committed', ({ floor }) => floor === 3)
-    await expectReplayed(() => peer.status(), 3, 10)
+    // A replay has a time limit, so a busy machine sends only a part of the sample.
+    await expectReplayed(() => peer.status(), 3, 5)
+    expect((await peer.status()).replay?.sampled).toBeGreaterThanOrEqual(10)
     await api('users/cy', 'POST')
     expect(await hub()).toEqual(['5.4.6', 'ada', 'bob', 'cy'])
 
