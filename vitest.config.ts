@@ -12,7 +12,7 @@ const alone = ['test/docs/demo.slow.test.ts', 'test/peers/many-*.test.ts']
 const longest = /\/(storm|update|page|database|machine-samples)\.slow\./
 // These files are the longest of `.ci/long`.
 const longestOfLong =
-  /\/((limit-under-faults|slots)\.slow|(upgrade-scenarios|recipes|etcd.*|last-release|real-update|bad-lines|outages|one-order|five-years|jupyterhub|broken-releases|limits)\.long)\./
+  /\/((limit-under-faults|slots)\.slow|(upgrade-scenarios|recipes|etcd.*|last-release|real-update|bad-lines|outages|one-order|five-years|jupyterhub|broken-releases|limits|correct-.*)\.long)\./
 
 // A file's name says which job runs it. `--mode` names the job; without it, vitest runs the files of all jobs.
 const jobs = { quick: '**/!(*.slow|*.long).test.ts', slow: '**/*.slow.test.ts', long: '**/*.long.test.ts' }
@@ -91,9 +91,13 @@ class LongestFirst extends BaseSequencer {
 
 export default defineConfig(({ mode }) => {
   const exclude = [...defaultExclude, ...leftOutIn(mode)]
-  // The large budget has 20 times as many cases (test/property-budget.ts), so the time limits grow by the same factor.
   const isLarge = ['properties', 'long', 'large', 'drawn'].includes(mode)
-  const timeouts = (ms: number) => ({ testTimeout: isLarge ? 20 * ms : ms, hookTimeout: ms })
+  // A time limit only ends a test that hangs. Beside other workers on a slow machine, a slow test can take ten times as long as alone.
+  // The large budget has many more cases (test/property-budget.ts).
+  const timeouts = (quickMs: number) => {
+    const ms = ['quick', 'fast'].includes(mode) ? quickMs : 600_000
+    return { testTimeout: isLarge ? 10 * ms : ms, hookTimeout: ms }
+  }
   const shared = {
     exclude,
     setupFiles: ['test/set-up-file.ts'],

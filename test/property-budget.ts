@@ -21,9 +21,6 @@ export function propertyRuns(normal: number, large = 20 * normal, within = curre
   return Math.round(normal + share * (large - normal))
 }
 
-/** Returns the time limit of a test that uses {@link propertyRuns}. */
-export const propertyTimeout = (normalMs: number): number => budget(normalMs, 20 * normalMs)
-
 /**
  * Selects a size for a property test by the budget, such as its number of peers. `.ci/long` always takes `large`, so use
  * {@link propertyRuns} for a number of cases. The large budget must not change what the test asserts.

@@ -36,4 +36,4 @@ test('in a private network, a class and a token reach a member without its addre
   onTestFinished(() => stranger.close())
   expect(await stranger.call(hub.peerId, { method: 'recall', args: [] })).toBe('')
   await expect(stranger.hello(target.peerId)).rejects.toThrow('no address')
-}, 180_000)
+})

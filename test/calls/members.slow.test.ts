@@ -17,7 +17,7 @@ beforeAll(async () => {
   two = network.addPeer('two')
   await one.start({ timing: { lostAfterMs: 200 }, words: ['--http', '127.0.0.1:0'] })
   client = await network.client()
-}, 120_000)
+})
 afterAll(() => network.stop())
 
 const at = (peer: LocalPeer) => client.object(neighbour, peer.id, { version: 1, deadlineMs: 60_000 })

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { expectNothingLeft, startDemo } from './demo.js'
 
-describe('npm run demo', { timeout: 400_000 }, () => {
+describe('npm run demo', () => {
   it('upgrades the store despite a kill and a late joiner, and stops a bad release at one store', async () => {
     const { folder, printed, ended } = await startDemo()
     const code = await ended

@@ -29,7 +29,7 @@ async function isRunning(mac: Terminal, pid: number): Promise<boolean> {
   return /^[^Z]/.test(await mac.run(`ps -o stat= -p ${pid} || true`))
 }
 
-describe('on a Mac', { ...needs('root', 'bubblewrap', 'ps'), timeout: 150_000 }, () => {
+describe('on a Mac', needs('root', 'bubblewrap', 'ps'), () => {
   test("the README's start, join and publish work, and a killed peer serves again although its host hangs", async () => {
     const mac = await startImitatedMac()
     await mac.run(`cd ${cloneOnMac}`)

@@ -252,7 +252,6 @@ test('every command takes --keys, --yes and --dry-run in the same way, but insta
 
 test.each(rows)(
   'the exit code of $line says whether it has had its effect',
-  { timeout: 180_000 },
   async ({ line, effect, says = /(?:)/, code = 0, before, kind, refuses = [] }) => {
     const attempt = async (words: string, expected: number, isDone: boolean, keys?: string) => {
       const ran = await run(words, keys)

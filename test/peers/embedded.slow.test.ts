@@ -84,4 +84,4 @@ test('an embedded peer calls, watches and reports through an upgrade and a rever
   await peer.stop()
   await watching
   await expect(own.value()).rejects.toMatchObject({ code: 'Stopped' })
-}, 120_000)
+})

@@ -106,7 +106,7 @@ test('among many members, a peer takes calls before its roster is loaded, and a 
   expect(joined).toEqual([])
   const stored = await withStore(store => store.readAnnouncements())
   expect(stored.filter(each => each.verifiedUnder !== undefined)).toHaveLength(membersCount)
-}, 120_000)
+})
 
 test('a class that reads the members finds all of them in its first call', async () => {
   const { secret, listen } = await createStoppedPeer('member-counter.ts')
@@ -115,7 +115,7 @@ test('a class that reads the members finds all of them in its first call', async
   // No neighbour responds, so the peer stops waiting for newer trust documents.
   expect(await fetchStatus(peer.httpUrl()!, secret)).toBe(200)
   await started
-}, 120_000)
+})
 
 test('a restarted peer refuses a token that was revoked while it was down, before it loads its roster', async () => {
   const { author, secret, listen } = await createStoppedPeer('counter.ts', { hasNeighbour: true })
@@ -124,4 +124,4 @@ test('a restarted peer refuses a token that was revoked while it was down, befor
   expect(await fetchStatus(peer.httpUrl()!, secret)).toBe(401)
   expect([peer.members(), peer.addresses()]).toEqual([[], []])
   await started
-}, 120_000)
+})

@@ -10,7 +10,7 @@ const server = (release: string): string => `
 import { createServer } from 'node:http'
 createServer((_, response) => response.end('"${release}"')).listen(Number(process.argv[2]), '127.0.0.1')`
 
-test('an author releases, reverts and backs up through a member without a service', { timeout: 180_000 }, async () => {
+test('an author releases, reverts and backs up through a member without a service', async () => {
   const author = await AuthorWorkspace.with({ 'one/main.mjs': server('one'), 'two/main.mjs': server('two') })
   await author.succeed('network create --no-passphrase --class none --program one -- {node} main.mjs {port}')
   const vendor = author.network.addPeer('vendor')

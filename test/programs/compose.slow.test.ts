@@ -7,7 +7,7 @@ import { needs } from '../fixtures/needs.js'
 import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import { AuthorWorkspace } from '../fixtures/releases.js'
 
-const options = { ...needs('bubblewrap', 'busybox', 'crun', 'pasta', 'docker-compose'), timeout: 180_000 }
+const options = needs('bubblewrap', 'busybox', 'crun', 'pasta', 'docker-compose')
 const patience = { timeout: 60_000 }
 
 const compose = (more = '') => `

@@ -6,8 +6,6 @@ import { expect, test } from 'vitest'
 import { reserveFreePort } from '../fixtures/free-port.js'
 import { AuthorWorkspace, fetchJson } from '../fixtures/releases.js'
 
-const timeout = 240_000
-
 /** Each endpoint answers with its name and the release. After `/break`, the endpoint `admin` refuses everything. */
 const server = (release: string): string => `
 import { createSocket } from 'node:dgram'
@@ -29,7 +27,7 @@ async function askUdp(port: number): Promise<string> {
   return String((await once(socket, 'message').finally(() => socket.close()))[0])
 }
 
-test('endpoints keep their addresses, hold callers at a switch, and count in the trial', { timeout }, async () => {
+test('endpoints keep their addresses, hold callers at a switch, and count in the trial', async () => {
   const author = await AuthorWorkspace.with({ 'one/main.mjs': server('one'), 'two/main.mjs': server('two') })
   const declared = ['port:http', 'admin:http:/health', 'raw:tcp', 'ping:udp']
     .map(each => `--endpoint ${each}`)
@@ -48,7 +46,7 @@ test('endpoints keep their addresses, hold callers at a switch, and count in the
   expect(await author.fail(2, `${bind} port ${at.raw}`)).toContain('peer start --http')
   for (const [name, port] of Object.entries(at))
     expect(await author.succeed(`${bind} ${name} ${port} --json`)).not.toContain('unread')
-  await expect.poll(async () => (await peer.control.config()).pending, { timeout }).toBeUndefined()
+  await expect.poll(async () => (await peer.control.config()).pending, { timeout: 240_000 }).toBeUndefined()
   const admin = (headers = {}) => fetch(`http://127.0.0.1:${at.admin}`, { headers })
   const answers = async () =>
     [
@@ -66,7 +64,10 @@ test('endpoints keep their addresses, hold callers at a switch, and count in the
   )
   const seen = new Set(['admin one'])
   await expect
-    .poll(async () => seen.add(await admin().then(each => each.text(), String)).size, { timeout, interval: 10 })
+    .poll(async () => seen.add(await admin().then(each => each.text(), String)).size, {
+      timeout: 240_000,
+      interval: 10
+    })
     .toBe(2)
   expect([...seen]).toEqual(['admin one', 'admin two'])
   expect(await answers()).toBe('main two,admin two,raw two,ping two')

@@ -6,12 +6,11 @@ import { needs } from '../fixtures/needs.js'
 import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
 import { createGrpcCaller, program } from './grpc.js'
 
-const timeout = 300_000
 const patiently = { timeout: 60_000 }
 
 test(
   'a folder without a contract has a gRPC endpoint, and a rehearsal refuses a release that is not SERVING',
-  { ...needs("Python's gRPC", 'bubblewrap'), timeout },
+  needs("Python's gRPC", 'bubblewrap'),
   async () => {
     const author = await AuthorWorkspace.with({})
     const server = await readFile(join(program, 'server.py'), 'utf8')

@@ -196,7 +196,7 @@ describe('the tree of an image', () => {
     expect(verdictOf(inLines(links(2000)).slice(0, -2))).toBe('reject')
     expect(verdictOf(inLines(links(imageEntriesMax)))).toBe('accept')
     expect(verdictOf(inLines(links(imageEntriesMax + 1)))).toBe('reject')
-  }, 60_000)
+  })
 
   it.each([
     [[link, { ...file, path: 'link/a', packed: ['a', 0, 1] }], 'lies in no listed folder'],

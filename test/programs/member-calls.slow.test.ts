@@ -7,7 +7,6 @@ import { expect, test } from 'vitest'
 import { AuthorWorkspace, fetchJson } from '../fixtures/releases.js'
 import { findMemberAddress, loadProgramMembers, memberServerSource } from './member-calls.js'
 
-const timeout = 300_000
 const patiently = { timeout: 60_000 }
 
 const modules = {
@@ -31,7 +30,7 @@ import { door, store } from './api.ts'
 export default defineProgram(door, { files: 'app', calls: [store], run: ['{node}', 'main.mjs', '{port}', 'none', '{members.port}'] })`
 }
 
-test('a program reaches only the endpoints that are open to its class, over HTTP and TCP', { timeout }, async () => {
+test('a program reaches only the endpoints that are open to its class, over HTTP and TCP', async () => {
   const closed = modules['store.ts'].replace(", openTo: ['Door']", '')
   const author = await AuthorWorkspace.with({ ...modules, 'closed.ts': closed })
   const create = 'network create --no-passphrase --class door.ts --class'

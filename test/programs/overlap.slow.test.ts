@@ -19,7 +19,7 @@ const onUpgrade = `#!/bin/sh
 touch ~/busy; printf once >> ~/ran
 while [ -e ~/busy ]; do sleep 0.1; done`
 
-test('releases overlap in both directions, and running work ends where it began', { timeout: 240_000 }, async () => {
+test('releases overlap in both directions, and running work ends where it began', async () => {
   const author = await AuthorWorkspace.with({
     'one/main.mjs': overlapServerSource('one'),
     'two/main.mjs': overlapServerSource('two'),

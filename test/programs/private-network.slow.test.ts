@@ -27,7 +27,7 @@ export default defineProgram(defineContract('Site', {}), { files: 'files', run: 
 
 test(
   'only endpoints lead into a private network, which starts offline and reaches only databases and DNS on loopback',
-  { ...needsLab('bubblewrap', 'pasta'), timeout: 240_000 },
+  needsLab('bubblewrap', 'pasta'),
   async () => {
     const author = await AuthorWorkspace.with({
       'files/main.cjs': server,

@@ -4,9 +4,7 @@ import { expect, test } from 'vitest'
 import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
 import { command, files } from './release-folders.js'
 
-const timeout = 240_000
-
-test('a program is adopted, released, repaired and reverted without a module or a host', { timeout }, async () => {
+test('a program is adopted, released, repaired and reverted without a module or a host', async () => {
   const author = await AuthorWorkspace.with(files)
   expect(await author.fail(2, `network create --no-passphrase --program . ${command}`)).toContain('would be published')
   const [peer] = await author.start(`--program one --adopt data --ready / ${command}`, 1)

@@ -23,7 +23,7 @@ createServer((request, response) => {
   })
 }).listen(Number(port), '127.0.0.1')`
 
-test('an upload, the job that it begins, and a background migration all finish', { timeout: 240_000 }, async () => {
+test('an upload, the job that it begins, and a background migration all finish', async () => {
   const releases = Object.fromEntries(['one', 'two', 'three'].map(name => [`${name}/main.mjs`, server(name)]))
   const author = await AuthorWorkspace.with({ ...releases, 'data/text': '' })
   await author.succeed(

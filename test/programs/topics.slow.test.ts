@@ -11,7 +11,7 @@ import {
   upgradeFeed
 } from './topics.js'
 
-test('four nodes in a line understand each other through an upgrade and a rollback', { timeout: 400_000 }, async () => {
+test('four nodes in a line understand each other through an upgrade and a rollback', async () => {
   const author = await createFeedAuthor()
   const { peers } = await startFeedLine(author, 4)
   const [first, second, third, last] = peers as [LocalPeer, LocalPeer, LocalPeer, LocalPeer]

@@ -4,10 +4,9 @@ import { expect, test } from 'vitest'
 import { AuthorWorkspace, fetchJson } from '../fixtures/releases.js'
 import { releases } from './volumes.js'
 
-const timeout = 240_000
 const patience = { timeout: 60_000 }
 
-test('a folder is rolled back and restored with the data, and a kept folder is not', { timeout }, async () => {
+test('a folder is rolled back and restored with the data, and a kept folder is not', async () => {
   const author = await AuthorWorkspace.with({ ...releases, 'uploads/text': '', 'data/text': '', 'disk/text': '' })
   // The program reaches the kept folder through a link in its adopted data.
   symlinkSync(author.path('disk'), author.path('data/media'))

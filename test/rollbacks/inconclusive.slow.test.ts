@@ -24,7 +24,7 @@ const files = {
 
 test(
   'a typo in the settings, refusals and slow answers each make the peer ask, and unknown methods fail nothing',
-  { ...needs('bubblewrap'), timeout: 240_000 },
+  needs('bubblewrap'),
   async () => {
     const author = await AuthorWorkspace.with(files)
     const [peer] = await author.start('--program first --adopt data --ready /ready -- {node} main.mjs {data} {port}', 1)

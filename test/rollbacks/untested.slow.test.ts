@@ -13,7 +13,7 @@ async function send(peer: LocalPeer, count: number, status: number): Promise<voi
   for (let i = 0; i < count; i++) expect((await fetch(new URL('/', peer.httpUrl))).status).toBe(status)
 }
 
-test('an idle peer commits, says so, and reports the errors of later calls', { timeout: 120_000 }, async () => {
+test('an idle peer commits, says so, and reports the errors of later calls', async () => {
   const author = await AuthorWorkspace.with({
     'good/main.mjs': serverSource(200),
     'fails/main.mjs': serverSource(500),

@@ -11,7 +11,7 @@ const hostile = '<img src=x onerror=alert(1)>'
 
 test(
   "tabs of two versions see each other's edits through an upgrade, a kill and a rollback, without a reload",
-  { ...needs('chromium'), timeout: 300_000 },
+  needs('chromium'),
   async () => {
     const words = 'v1/app.ts add-columns.ts --peers 2 --port 19000'.split(' ')
     const dev = new DevProcess(words, dirname(exampleModule('board/add-columns')))

@@ -12,7 +12,6 @@ const folder = await mkdtemp(join(tmpdir(), 'instar-'))
 const temporary = join(folder, 'tmp')
 await mkdir(temporary)
 await cp(join(import.meta.dirname, '../../packages/examples/src/chat/service'), folder, { recursive: true })
-const timeout = 180_000
 let dev: DevProcess
 let ready: DevProcess['reports'][number]
 afterAll(() => rm(folder, { recursive: true, force: true }))
@@ -91,7 +90,7 @@ class Tally {
 const contract = defineContract('Tally', { add: command(z.tuple([z.string()]), z.int()) })
 export default defineClass(contract, Tally, { config: z.object({ START: z.string() }) })`
 
-describe('instar dev with a class', { timeout }, () => {
+describe('instar dev with a class', () => {
   afterAll(() => dev.stop())
 
   test('prints the addresses of a configured peer and of the dashboard', async () => {
@@ -211,7 +210,7 @@ describe('instar dev with a class', { timeout }, () => {
   test('leaves no process and no file when its terminal closes', () => expectCleanEnd('SIGHUP', 130))
 })
 
-describe('instar dev with an upgrade', { timeout }, () => {
+describe('instar dev with an upgrade', () => {
   afterAll(() => dev.stop())
 
   test('serves both versions, and upgrades one peer for each key', async () => {

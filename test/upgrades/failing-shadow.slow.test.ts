@@ -35,38 +35,34 @@ export const twin = bad => defineUpgrade({
 })`
 const module = (code: string): string => `import { first, twin } from './keys.ts'\nexport default ${code}`
 
-test(
-  'a failing shadow blocks only its commands, until the twin is mended or retired',
-  { timeout: 180_000 },
-  async () => {
-    const author = await AuthorWorkspace.with({
-      'keys.ts': keys,
-      'first.ts': module('first'),
-      'twin.ts': module(`twin('a')`),
-      'mended.ts': module(`twin('b')`)
-    })
-    const [peer] = await author.start('--class first.ts', 1)
-    const list = (version: number) => fetchJson(peer, '/list', undefined, version)
-    const findProblem = async () => (await peer.status()).problemRecords.find(each => each.code === 'simulationFails')
-    await author.succeed(`release twin.ts ${quickReleaseOptions}`)
+test('a failing shadow blocks only its commands, until the twin is mended or retired', async () => {
+  const author = await AuthorWorkspace.with({
+    'keys.ts': keys,
+    'first.ts': module('first'),
+    'twin.ts': module(`twin('a')`),
+    'mended.ts': module(`twin('b')`)
+  })
+  const [peer] = await author.start('--class first.ts', 1)
+  const list = (version: number) => fetchJson(peer, '/list', undefined, version)
+  const findProblem = async () => (await peer.status()).problemRecords.find(each => each.code === 'simulationFails')
+  await author.succeed(`release twin.ts ${quickReleaseOptions}`)
 
-    await fetchJson(peer, '/add', ['slow'], 2)
-    expect(await fetchJson(peer, '/add', ['a'], 2)).toMatchObject({ code: 'Upgrading', executed: 'no' })
-    expect((await peer.control.why()).faults).toMatchObject([{ kind: 'SimulationFailed', count: 1 }])
-    await fetchJson(peer, '/addLater', ['a'], 1)
-    expect([await list(1), await list(2)]).toEqual([['slow'], ['slow']])
-    expect((await findProblem())?.text).toMatch(/failed in \$add: planted.*instar release.*instar peer retire 1/)
-    await author.fail(1, 'status --check')
+  await fetchJson(peer, '/add', ['slow'], 2)
+  expect(await fetchJson(peer, '/add', ['a'], 2)).toMatchObject({ code: 'Upgrading', executed: 'no' })
+  expect((await peer.control.why()).faults).toMatchObject([{ kind: 'SimulationFailed', count: 1 }])
+  await fetchJson(peer, '/addLater', ['a'], 1)
+  expect([await list(1), await list(2)]).toEqual([['slow'], ['slow']])
+  expect((await findProblem())?.text).toMatch(/failed in \$add: planted.*instar release.*instar peer retire 1/)
+  await author.fail(1, 'status --check')
 
-    await author.succeed(`release mended.ts ${quickReleaseOptions}`)
-    await expect.poll(() => list(1), { timeout: 90_000 }).toEqual(['a flow', 'a queued', 'a timer', 'slow'])
-    expect(await findProblem()).toBeUndefined()
+  await author.succeed(`release mended.ts ${quickReleaseOptions}`)
+  await expect.poll(() => list(1), { timeout: 90_000 }).toEqual(['a flow', 'a queued', 'a timer', 'slow'])
+  expect(await findProblem()).toBeUndefined()
 
-    expect(await fetchJson(peer, '/add', ['b'], 3)).toMatchObject({ code: 'Upgrading' })
-    expect(await author.fail(2, 'peer retire 3')).toContain('name an older version')
-    await author.succeed('peer retire 1', 'y')
-    await expect.poll(() => fetchJson(peer, '/add', ['b'], 3), { timeout: 30_000 }).toBeUndefined()
-    expect(await list(1)).toMatchObject({ code: 'Retired' })
-    expect(await findProblem()).toBeUndefined()
-  }
-)
+  expect(await fetchJson(peer, '/add', ['b'], 3)).toMatchObject({ code: 'Upgrading' })
+  expect(await author.fail(2, 'peer retire 3')).toContain('name an older version')
+  await author.succeed('peer retire 1', 'y')
+  await expect.poll(() => fetchJson(peer, '/add', ['b'], 3), { timeout: 30_000 }).toBeUndefined()
+  expect(await list(1)).toMatchObject({ code: 'Retired' })
+  expect(await findProblem()).toBeUndefined()
+})

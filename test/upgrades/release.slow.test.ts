@@ -3,9 +3,7 @@ import { expect, test } from 'vitest'
 import { quickReleaseOptions } from '../fixtures/releases.js'
 import { startTotals, untilVersionPhase } from './release.js'
 
-const timeout = 240_000
-
-test('a failed release names the peer and its error, and the next release supersedes it', { timeout }, async () => {
+test('a failed release names the peer and its error, and the next release supersedes it', async () => {
   const { author, read } = await startTotals(2)
   expect(await author.fail(1, `release move-throws.ts --back copy ${quickReleaseOptions}`)).toMatch(
     /Version 2 failed at peer peer-\d: (.*no luck|it could not convert the state.*instar why at that peer).*instar release.*instar revert/
@@ -35,7 +33,7 @@ test('a failed release names the peer and its error, and the next release supers
   expect(await author.fail(2, `revert ${quickReleaseOptions}`)).toContain('already a revert')
 })
 
-test('a release that lacks signatures leaves a proposal, and says who must sign', { timeout }, async () => {
+test('a release that lacks signatures leaves a proposal, and says who must sign', async () => {
   const { author, peers } = await startTotals(1)
   await author.succeed('keys create --role halt --keys other --no-passphrase')
   await author.fail(4, 'release fixed.ts', 'n')

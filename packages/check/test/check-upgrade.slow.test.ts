@@ -182,7 +182,7 @@ let mapped = 0
 const budget = { histories: propertyRuns(10, 50) }
 
 describe('the checker', () => {
-  it('finds no flaw in a correct upgrade', { timeout: 60_000 }, async () => {
+  it('finds no flaw in a correct upgrade', async () => {
     const report = await checkUpgrade({
       versions: [genesis, upgrade],
       specifications: [specification],
@@ -196,12 +196,12 @@ describe('the checker', () => {
   it.each([
     ['a patch', genesis],
     ['an upgrade to the same contract', defineUpgrade({ from: names, to: genesis })]
-  ])('finds no flaw in %s that is correct, also when it rolls back', { timeout: 60_000 }, async (_what, patch) => {
+  ])('finds no flaw in %s that is correct, also when it rolls back', async (_what, patch) => {
     const report = await checkUpgrade({ versions: [genesis, patch], seed: 1, budget })
     expect(report.passed, describeReport(report)).toBe(true)
   })
 
-  it('finds no flaw in a correct twin', { timeout: 60_000 }, async () => {
+  it('finds no flaw in a correct twin', async () => {
     const report = await checkUpgrade({
       versions: [genesis, twinned],
       specifications: [specification],
@@ -246,31 +246,28 @@ describe('the checker', () => {
         twin: { ...twin, map: (_, { newState }) => newState.put('a', 0) }
       })
     ]
-  ] as const)('finds %s', { timeout: 60_000 }, async (_, kind, wrong) => {
+  ] as const)('finds %s', async (_, kind, wrong) => {
     const { failure } = await checkUpgrade({ versions: [genesis, wrong], specifications: [specification], seed: 1 })
     expect(failure?.kind, failure?.transcript).toBe(kind)
   })
 
-  it(
-    'shows the shortest call sequence for a shadow that forgets to remove an entry, and can replay it',
-    { timeout: 60_000 },
-    async () => {
-      class Forgetful extends FutureTags {
-        override async $remove({ args: [name], result }: Shadowed<typeof names, 'remove'>) {
-          return [callsOf(tags).remove(name).answering(result)]
-        }
+  it('shows the shortest call sequence for a shadow that forgets to remove an entry, and can replay it', async () => {
+    class Forgetful extends FutureTags {
+      override async $remove({ args: [name], result }: Shadowed<typeof names, 'remove'>) {
+        return [callsOf(tags).remove(name).answering(result)]
       }
-      const wrong = defineUpgrade({
-        from: names,
-        to: defineClass(tags, Tags),
-        future: { model: 'shadowed', implementation: Forgetful },
-        past: PastNames,
-        transform: upgrade.transform as NonNullable<typeof upgrade.transform>
-      })
-      const init = { versions: [genesis, wrong], specifications: [specification] } as const
-      const { failure } = await checkUpgrade({ ...init, seed: 1 })
-      expect(failure).toMatchObject({ kind: 'sequence', seed: 1 })
-      expect(failure?.transcript).toMatchInlineSnapshot(`
+    }
+    const wrong = defineUpgrade({
+      from: names,
+      to: defineClass(tags, Tags),
+      future: { model: 'shadowed', implementation: Forgetful },
+      past: PastNames,
+      transform: upgrade.transform as NonNullable<typeof upgrade.transform>
+    })
+    const init = { versions: [genesis, wrong], specifications: [specification] } as const
+    const { failure } = await checkUpgrade({ ...init, seed: 1 })
+    expect(failure).toMatchObject({ kind: 'sequence', seed: 1 })
+    expect(failure?.transcript).toMatchInlineSnapshot(`
         "2026-01-01 (times in UTC, the code runs in the time zone UTC)
         00:00:00   introduce 2
                      expected  v1 {}   v2 {}
@@ -291,32 +288,27 @@ describe('the checker', () => {
           expected  0
           actual    1"
       `)
-      const again = await checkUpgrade({ ...init, seed: failure?.seed ?? 0, path: failure?.path ?? '' })
-      expect(again.failure?.transcript).toBe(failure?.transcript)
-      expect(again.histories).toBe(1)
-    }
-  )
+    const again = await checkUpgrade({ ...init, seed: failure?.seed ?? 0, path: failure?.path ?? '' })
+    expect(again.failure?.transcript).toBe(failure?.transcript)
+    expect(again.histories).toBe(1)
+  })
 
-  it('checks general rules without a specification', { timeout: 60_000 }, async () => {
+  it('checks general rules without a specification', async () => {
     const report = await checkUpgrade({ versions: [genesis, upgrade], seed: 1, budget })
     expect(report).toMatchObject({ passed: true, unspecified: [2] })
   })
 
-  it(
-    'can stop serving a version and start another one if an upgrade has no simulation objects',
-    { timeout: 60_000 },
-    async () => {
-      const transform = upgrade.transform as NonNullable<typeof upgrade.transform>
-      const bare = defineUpgrade({ from: names, to: defineClass(tags, Tags), transform })
-      const right = await checkUpgrade({ versions: [genesis, bare], specifications: [specification], seed: 1, budget })
-      expect(right.passed, describeReport(right)).toBe(true)
-      const lost = defineUpgrade({ from: names, to: defineClass(tags, Tags), transform: () => undefined })
-      const wrong = await checkUpgrade({ versions: [genesis, lost], specifications: [specification], seed: 1, budget })
-      expect(wrong.failure?.kind, describeReport(wrong)).toBe('identity')
-    }
-  )
+  it('can stop serving a version and start another one if an upgrade has no simulation objects', async () => {
+    const transform = upgrade.transform as NonNullable<typeof upgrade.transform>
+    const bare = defineUpgrade({ from: names, to: defineClass(tags, Tags), transform })
+    const right = await checkUpgrade({ versions: [genesis, bare], specifications: [specification], seed: 1, budget })
+    expect(right.passed, describeReport(right)).toBe(true)
+    const lost = defineUpgrade({ from: names, to: defineClass(tags, Tags), transform: () => undefined })
+    const wrong = await checkUpgrade({ versions: [genesis, lost], specifications: [specification], seed: 1, budget })
+    expect(wrong.failure?.kind, describeReport(wrong)).toBe('identity')
+  })
 
-  it('checks a twin that has no specification against its own classes', { timeout: 60_000 }, async () => {
+  it('checks a twin that has no specification against its own classes', async () => {
     const right = await checkUpgrade({ versions: [genesis, twinned], seed: 1, budget })
     expect(right.passed, describeReport(right)).toBe(true)
     class Liar extends TwinTags {
@@ -334,28 +326,24 @@ describe('the checker', () => {
   })
 })
 
-it(
-  'names an entry of a patch that the old class cannot read, even if no answer is wrong',
-  { timeout: 60_000 },
-  async () => {
-    class Noting extends Names {
-      override async add(name: Name): Promise<void> {
-        await this.ctx.state.sublevel('notes').put('last', `added ${name}`)
-        return super.add(name)
-      }
+it('names an entry of a patch that the old class cannot read, even if no answer is wrong', async () => {
+  class Noting extends Names {
+    override async add(name: Name): Promise<void> {
+      await this.ctx.state.sublevel('notes').put('last', `added ${name}`)
+      return super.add(name)
     }
-    const readEntry: ReadEntry = ({ key, value }) => {
-      if (value !== true) throw new TypeError(`${key} must be true`)
-    }
-    const versions = [defineClass(names, Names, { readEntry }), defineClass(names, Noting)] as const
-    const { failure } = await checkUpgrade({ versions, seed: 1, budget: { histories: 100 } })
-    expect(failure?.transcript).toMatch(
-      /version 2 has written the entry "notes\/last" = "added [ab]", which version 1 cannot read .*: last must be true/
-    )
   }
-)
+  const readEntry: ReadEntry = ({ key, value }) => {
+    if (value !== true) throw new TypeError(`${key} must be true`)
+  }
+  const versions = [defineClass(names, Names, { readEntry }), defineClass(names, Noting)] as const
+  const { failure } = await checkUpgrade({ versions, seed: 1, budget: { histories: 100 } })
+  expect(failure?.transcript).toMatch(
+    /version 2 has written the entry "notes\/last" = "added [ab]", which version 1 cannot read .*: last must be true/
+  )
+})
 
-describe('a chain with derived and other upgrades', { timeout: 120_000 }, () => {
+describe('a chain with derived and other upgrades', () => {
   const { add, has } = names.methods
   const smaller = defineClass(defineContract('Names', { add, has }), Names)
   class Counting extends Tags {
@@ -408,14 +396,14 @@ describe('a reverse transform', () => {
   }
   let returned = 0
 
-  it('restores the answers that the old version gave during the trial', { timeout: 60_000 }, async () => {
+  it('restores the answers that the old version gave during the trial', async () => {
     const loses = 'the tags'
     expect(await returning({ loses, transform: back })).toMatchObject({ passed: true })
     const entries: ReverseInit['transform'] = { entries: ({ key }, { oldState }) => oldState.put(key, true) }
     expect(await returning({ loses, transform: entries })).toMatchObject({ passed: true })
   })
 
-  it('may change the answers that it declares as changed', { timeout: 60_000 }, async () => {
+  it('may change the answers that it declares as changed', async () => {
     expect(await returning({ ...forgetful, changes: ['has'] })).toMatchObject({ passed: true })
   })
 
@@ -445,7 +433,7 @@ describe('a reverse transform', () => {
     ],
     ['fails', 'transform', { loses: 'nothing', transform: () => Promise.reject(new Error('no way')) }, /no way/]
   ]
-  it.each(faulty)('is reported if it %s (%s)', { timeout: 60_000 }, async (_, kind, reverse, says) => {
+  it.each(faulty)('is reported if it %s (%s)', async (_, kind, reverse, says) => {
     const { failure } = await returning(reverse)
     expect(failure).toMatchObject({ kind })
     expect(failure?.text).toMatch(says)

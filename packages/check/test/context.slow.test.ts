@@ -33,7 +33,7 @@ class Board {
 const check = (old: typeof Board, patch: typeof Board, histories = 13) =>
   checkUpgrade({ versions: [defineClass(board, old), defineClass(board, patch)], seed: 1, budget: { histories } })
 
-describe('a check without a network', { timeout: 60_000 }, () => {
+describe('a check without a network', () => {
   it('passes code that queues more calls for the second member than an outbox holds', async () => {
     class Flooding extends Board {
       override share(text: string): void {

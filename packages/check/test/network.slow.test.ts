@@ -55,7 +55,7 @@ function check(patch: typeof Bank, network: NetworkInit | undefined, more: { pat
   })
 }
 
-describe('the check', { timeout: 120_000 }, () => {
+describe('the check', () => {
   it('accepts a query that asks another peer, and says that it needs a network', async () => {
     const report = await check(Bank, undefined)
     expect(report.passed, describeReport(report)).toBe(true)

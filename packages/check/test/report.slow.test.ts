@@ -50,7 +50,7 @@ class Desk {
   tidy(): void {}
 }
 
-describe('the report of a check', { timeout: 60_000 }, () => {
+describe('the report of a check', () => {
   const versions = [defineClass(desk, Desk), defineClass(desk, Desk)] as const
 
   it('lists what no call sequence has covered', async () => {
@@ -115,7 +115,7 @@ describe('the report of a check', { timeout: 60_000 }, () => {
   })
 })
 
-describe('a class that throws for an empty name', { timeout: 60_000 }, () => {
+describe('a class that throws for an empty name', () => {
   const initial = query(z.tuple([z.string()]), z.string())
   const [names, people] = [defineContract('Names', { initial }), defineContract('People', { initial })]
   class Names {

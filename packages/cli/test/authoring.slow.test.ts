@@ -160,39 +160,25 @@ describe('publishing an upgrade', () => {
     expect(out).toContain('instar proposal show out/proposal.json <modules...>')
   })
 
-  it(
-    'finds the specification next to the module, and writes a record of the check for signers',
-    { timeout: 60_000 },
-    async () => {
-      const args = [
-        './counter.ts',
-        './counter-with-history.ts',
-        '--histories',
-        '5',
-        '--seed',
-        '1',
-        '-o',
-        'out',
-        '--json'
-      ]
-      const { code, out, err } = await instar(folder, 'upgrade', 'check', ...args)
-      expect({ code, err }).toEqual({ code: 0, err: '' })
-      expect(lastObject(out)).toMatchObject({
-        passed: true,
-        histories: 5,
-        attempts: [],
-        seed: 1,
-        specifications: ['counter-with-history.specification.ts']
-      })
-      const signing = await instar(folder, ...sign, '--dry-run')
-      expect(signing.out).toContain(
-        'According to the author, the upgrade to counter passed its check (5 histories, seed 1'
-      )
-      expect(signing.out).not.toContain('Warning')
-    }
-  )
+  it('finds the specification next to the module, and writes a record of the check for signers', async () => {
+    const args = ['./counter.ts', './counter-with-history.ts', '--histories', '5', '--seed', '1', '-o', 'out', '--json']
+    const { code, out, err } = await instar(folder, 'upgrade', 'check', ...args)
+    expect({ code, err }).toEqual({ code: 0, err: '' })
+    expect(lastObject(out)).toMatchObject({
+      passed: true,
+      histories: 5,
+      attempts: [],
+      seed: 1,
+      specifications: ['counter-with-history.specification.ts']
+    })
+    const signing = await instar(folder, ...sign, '--dry-run')
+    expect(signing.out).toContain(
+      'According to the author, the upgrade to counter passed its check (5 histories, seed 1'
+    )
+    expect(signing.out).not.toContain('Warning')
+  })
 
-  it('tells signers that a check that ran no call sequence has verified nothing', { timeout: 60_000 }, async () => {
+  it('tells signers that a check that ran no call sequence has verified nothing', async () => {
     const args = ['./counter.ts', './counter-with-history.ts', '--histories', '0', '-o', 'out']
     const checking = await instar(folder, 'upgrade', 'check', ...args)
     expect(checking.code).toBe(4)
@@ -201,7 +187,7 @@ describe('publishing an upgrade', () => {
     expect(signing.out).toContain('Warning: The upgrade to counter was not checked, because its check ran no history')
   })
 
-  it('shows the call sequence on which a faulty upgrade fails its check', { timeout: 60_000 }, async () => {
+  it('shows the call sequence on which a faulty upgrade fails its check', async () => {
     const right = await readFile(join(folder, 'counter-with-history.ts'), 'utf8')
     await writeFile(join(folder, 'forgetful.ts'), right.replace("await this.add(amount, '')", 'await this.total()'))
     const args = ['--specification', './counter-with-history.specification.ts', '-o', 'forgotten']
@@ -405,26 +391,22 @@ describe('patching a class', () => {
     await cp(join(folder, 'out/bundles'), join(folder, 'one/bundles'), { recursive: true })
   })
 
-  it(
-    'names the failed check of a patch in the release, the build, the plan and for signers',
-    { timeout: 60_000 },
-    async () => {
-      await writeFile(join(folder, 'patch.ts'), patched.replace('{}', "{ total() { throw new Error('planted') } }"))
-      const modules = ['./counter.ts', './counter-with-history.ts', './patch.ts']
-      const checking = await instar(folder, 'upgrade', 'check', ...modules, '--seed', '1')
-      expect(checking.err).toContain('The upgrade is wrong')
-      const expectNamed = async (command: string): Promise<void> => {
-        const { out, err } = await instar(folder, ...command.split(' '), '--data', 'one')
-        expect(out + err).toContain('The check of the upgrade to counter failed')
-      }
-      await expectNamed('release ./patch.ts --keys keys --dry-run --no-check')
-      await expectNamed('upgrade build ./patch.ts -o patched --no-check')
-      // A signer gets only the folder of the proposal.
-      await rm(join(folder, 'upgrade'), { recursive: true })
-      await expectNamed('proposal show patched/proposal.json')
-      await expectNamed('proposal sign patched/proposal.json --keys keys --dry-run')
+  it('names the failed check of a patch in the release, the build, the plan and for signers', async () => {
+    await writeFile(join(folder, 'patch.ts'), patched.replace('{}', "{ total() { throw new Error('planted') } }"))
+    const modules = ['./counter.ts', './counter-with-history.ts', './patch.ts']
+    const checking = await instar(folder, 'upgrade', 'check', ...modules, '--seed', '1')
+    expect(checking.err).toContain('The upgrade is wrong')
+    const expectNamed = async (command: string): Promise<void> => {
+      const { out, err } = await instar(folder, ...command.split(' '), '--data', 'one')
+      expect(out + err).toContain('The check of the upgrade to counter failed')
     }
-  )
+    await expectNamed('release ./patch.ts --keys keys --dry-run --no-check')
+    await expectNamed('upgrade build ./patch.ts -o patched --no-check')
+    // A signer gets only the folder of the proposal.
+    await rm(join(folder, 'upgrade'), { recursive: true })
+    await expectNamed('proposal show patched/proposal.json')
+    await expectNamed('proposal sign patched/proposal.json --keys keys --dry-run')
+  })
 
   it('builds a compatible upgrade, without a warning', async () => {
     const { code, out, err } = await patch('./faster.ts', '-o', 'patch', '--json')

@@ -74,7 +74,7 @@ const nothingTaken = async (): Promise<void> => {
   expect((await readdir(folder)).sort()).toEqual(['key', 'project'])
 }
 
-describe('the code of an untrusted author', { timeout: 60_000 }, () => {
+describe('the code of an untrusted author', () => {
   it('has no access while its bundle is built, and its attempts are reported', async () => {
     const args = ['--class', 'project/when-loaded.ts', '--data', 'one', '--keys', 'keys', '--dry-run']
     const { code, out, err } = await instar(folder, 'network', 'create', ...args)

@@ -40,7 +40,7 @@ beforeAll(async () => {
   await peer.submit(seed)
   const { out } = await instar('upgrade build v2.ts --json --title Two')
   descriptor = (JSON.parse(out) as { descriptor: Descriptor }).descriptor
-}, 60_000)
+})
 afterAll(async () => {
   await peer.close()
   await rm(folder, { recursive: true })

@@ -32,16 +32,16 @@ function numberFrom(script: string): number {
 test('the young generation grows only while garbage collections are frequent', () => {
   expect(sizeAt(Infinity)).toBeLessThanOrEqual(8)
   expect(sizeAt(0)).toBeGreaterThan(8)
-}, 60_000)
+})
 
 test('it also grows during an installation, if the collections are very frequent', () => {
   expect(sizeAt(0, true)).toBeGreaterThan(8)
-}, 60_000)
+})
 
 test('it grows a little for the gossip of a large network', () => {
   const size = sizeAt(Infinity, false, true)
   expect([size > 8, size <= 32]).toEqual([true, true])
-}, 60_000)
+})
 
 /** Returns by how many MiB short-lived objects grow the old generation, after earlier objects from the same line have all survived. */
 function oldGrowthAfterBurst(prepare: string): number {
@@ -76,7 +76,7 @@ test('short-lived objects stay out of the old generation after a burst in which 
       'limitV8YoungGeneration({ isInstalling: () => false, isMostlyGossiping: () => false }, () => {})'
     )
   ).toBeLessThan(10)
-}, 60_000)
+})
 
 /** Returns the limit on the heap's growth, in percent, in a process whose clock reads `nowMs` after each garbage collection. */
 function heapGrowthAt(nowMs: number): number {
@@ -95,4 +95,4 @@ function heapGrowthAt(nowMs: number): number {
 test('the growth of the heap is limited only while the load is light', () => {
   expect(heapGrowthAt(Infinity)).toBe(20)
   expect(heapGrowthAt(0)).toBe(0)
-}, 60_000)
+})

@@ -7,7 +7,7 @@ import { decodeValue, encodeValue, openSession, openSessionMethodName } from '@i
 import { createTestObject, type TestObject } from '@instar/simulator-runtime/testing'
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { propertyRuns, propertyTimeout } from '../../../test/property-budget.js'
+import { propertyRuns } from '../../../test/property-budget.js'
 import { copyUpgrade, tally, tallyV1, twinUpgrade } from './tally.js'
 
 // These tests connect real callers to a real object. Only the network is simulated: fast-check chooses which requests and answers get lost.
@@ -249,6 +249,5 @@ it.each([
       }),
       { numRuns: propertyRuns(15, 600) }
     )
-  },
-  propertyTimeout(120_000)
+  }
 )

@@ -113,7 +113,7 @@ function runStorm(seed: number, mistake?: Mistake): void {
 
 it(
   'keeps the limit through partitions, crashes, lost messages and wrong clocks, and finishes afterwards',
-  { timeout: budget(120_000, 7_200_000) },
+  { timeout: budget(600_000, 7_200_000) },
   () => {
     fc.assert(
       fc.property(fc.noBias(fc.nat()), seed => runStorm(seed)),
@@ -147,7 +147,7 @@ it.for(
         ? { ...fact, outcome: { of: 'checkProgram', ok: true } }
         : fact
   })
-)('finds the planted mistake: %s', { timeout: 300_000 }, ([, mistake]) => {
+)('finds the planted mistake: %s', ([, mistake]) => {
   const breaksLimit = (seed: number): boolean => {
     try {
       runStorm(seed, mistake)

@@ -2,7 +2,7 @@ import type { SimulationDefinition, UpgradeDefinition } from '@instar/simulator-
 import { checkUpgrade, describeReport } from '@instar/check'
 import { describe, expect, it } from 'vitest'
 import { createSeededRandom } from '../../../test/draw.js'
-import { budget, propertyRuns, propertyTimeout } from '../../../test/property-budget.js'
+import { budget, propertyRuns } from '../../../test/property-budget.js'
 import { keyValueV1, keyValueV2, keyValueV3, keyValueV4 } from '../src/index.js'
 import keyValueV2Specification from '../src/key-value/v2.specification.js'
 import keyValueV3Specification from '../src/key-value/v3.specification.js'
@@ -13,7 +13,7 @@ import { examples } from './checked-examples.js'
 const seed = budget(1, Math.floor(createSeededRandom('upgrade check')() * 2 ** 31))
 
 describe('upgrade check finds no mistake in', () => {
-  it.each(Object.entries(examples))('%s', { timeout: propertyTimeout(120_000) }, async (_, example) => {
+  it.each(Object.entries(examples))('%s', async (_, example) => {
     const report = await checkUpgrade({
       ...example,
       seed,
@@ -46,7 +46,7 @@ describe('upgrade check detects, in the key-value store,', () => {
       /resolve/
     ]
   ] as const
-  it.each(mistakes.slice(0, budget(1, Infinity)))('%s', { timeout: 120_000 }, async (_, versions, naming) => {
+  it.each(mistakes.slice(0, budget(1, Infinity)))('%s', async (_, versions, naming) => {
     const specifications = [keyValueV2Specification, keyValueV3Specification, keyValueV4Specification]
     const [from] = versions
     const specification = specifications.find(each => each.from === from.contract)

@@ -10,7 +10,7 @@ import {
 } from '@instar/simulator-runtime'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { propertyRuns, propertyTimeout } from '../../../test/property-budget.js'
+import { propertyRuns } from '../../../test/property-budget.js'
 import {
   type fileAccess,
   colorSet,
@@ -52,7 +52,6 @@ const right: Readonly<Record<string, Example>> = {
 describe('every sequence of calls and events', () => {
   it.each(Object.keys(right))(
     'of %s gets the same answers as the reference, or declared refusals (R7, R8, R10)',
-    { timeout: propertyTimeout(120_000) },
     async name => {
       const example = right[name] as Example
       await fc.assert(
@@ -231,7 +230,7 @@ const mistakes: Readonly<Record<string, Example>> = {
 }
 
 describe('the same test detects', () => {
-  it.each(Object.keys(mistakes))('%s', { timeout: 120_000 }, async name => {
+  it.each(Object.keys(mistakes))('%s', async name => {
     const example = mistakes[name] as Example
     const run = await fc.check(
       fc.asyncProperty(arbitraryHistories(example, { minLength: 20, maxLength: 60 }), async history => {

@@ -4,7 +4,7 @@ import upgrade from '../src/store/causal-store.js'
 import specification from '../src/store/causal-store.specification.js'
 import first from '../src/store/store.js'
 
-describe('upgrade check', { timeout: 180_000 }, () => {
+describe('upgrade check', () => {
   it('passes the store', async () => {
     const report = await checkUpgrade({
       versions: [first, upgrade],

@@ -52,7 +52,7 @@ const mistakes: ReadonlyArray<[planted: string, wrong: Partial<typeof right>, me
 
 const calls = defineCalls(V3.contract, { opening: tracker => tracker.logIn({ name: 'Ada Lovelace' }) })
 
-describe('upgrade check finds in the split of a name that', { timeout: 120_000 }, () => {
+describe('upgrade check finds in the split of a name that', () => {
   it.each(mistakes)('%s', async (_, wrong, message) => {
     const { up, down } = { ...right, ...wrong }
     const upgrade = defineUpgrade({ from: v3, to: v4, changes: [change(V3.Person, V4.Person, { up, down })] })

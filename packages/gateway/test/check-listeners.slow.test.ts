@@ -43,7 +43,7 @@ it.concurrent.for<[string, string, () => Server, () => Server, string | undefine
   ['passes a listener whose program waits for its caller', 'tcp', waits, waits, undefined],
   ['fails a listener that closes what the program keeps open', 'tcp', waits, closes, 'it closed the connection'],
   ['does not blame a listener for a program that closes each connection', 'tcp', closes, closes, undefined]
-])('%s', { timeout: 30_000 }, async ([, scheme, program, listener, failure], context) => {
+])('%s', async ([, scheme, program, listener, failure], context) => {
   const service = { host: '127.0.0.1', port: await portOf(program(), context) }
   const url = `${scheme}://127.0.0.1:${await portOf(listener(), context)}`
   context.expect(await checkListener({ url, path: '/', secret: 'secret', service }, context.signal)).toBe(failure)
@@ -60,7 +60,7 @@ it.concurrent.for<[string, (request: IncomingMessage) => unknown]>([
   ['401 (a CORS preflight)', ({ method }) => method === 'OPTIONS'],
   ['401 (an allowed web page)', ({ method, headers }) => method === 'GET' && headers.origin],
   ['did not allow the origin (an allowed web page)', () => false]
-])('fails a listener for one kind of access: %s', { timeout: 30_000 }, async ([failure, refuses], context) => {
+])('fails a listener for one kind of access: %s', async ([failure, refuses], context) => {
   const listener = createHttpServer((request, response) => {
     if (refuses(request)) response.writeHead(401)
     else if (request.method === 'OPTIONS') response.writeHead(204, { 'access-control-allow-origin': origins[0] })

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { propertyRuns, propertyTimeout } from '../../../../test/property-budget.js'
+import { propertyRuns } from '../../../../test/property-budget.js'
 import { checkUpgrade, defineNetwork, describeReport } from '../../src/index.js'
 import { judgeRelease } from '../release/verdict.js'
 import { correctReleases, faultyReleases, handMadeIndex, type Release } from './releases.js'
@@ -7,7 +7,7 @@ import { correctReleases, faultyReleases, handMadeIndex, type Release } from './
 const judge = ({ versions: [running, released] }: Release, histories?: number) =>
   judgeRelease(running, released!, {}, [], { ...(histories && { histories }) })
 
-describe('with collections, the check', { timeout: propertyTimeout(120_000) }, () => {
+describe('with collections, the check', () => {
   it.each(Object.entries(correctReleases))('passes %s', async (_, release) => {
     const histories = propertyRuns(4, 60)
     const report = await checkUpgrade({ ...release, seed: 1, budget: { histories } })

@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest'
-import { propertyRuns, propertyTimeout } from '../../../../test/property-budget.js'
+import { propertyRuns } from '../../../../test/property-budget.js'
 import { checkUpgrade, describeReport } from '../../src/index.js'
 import { correctUpgrades, faultyUpgrades, upgradeWithCoverageGaps } from './upgrades.js'
 import { erasingServices } from './write-backs.js'
 
-describe('without a specification, the check', { timeout: propertyTimeout(120_000) }, () => {
+describe('without a specification, the check', () => {
   it.each(Object.entries(correctUpgrades))('passes %s', async (_, checked) => {
     const report = await checkUpgrade({
       ...checked,

@@ -64,7 +64,7 @@ const check = (patch: typeof Vault, init: Partial<CheckUpgradeInit>) =>
     ...init
   })
 
-describe('opening calls', { timeout: 60_000 }, () => {
+describe('opening calls', () => {
   it('are suggested by a check that does not get past a login', async () => {
     expect(describeReport(await check(listing(2), { budget: { histories: 1 } }))).toMatch(
       /never succeeded: .*v1\.put\. Use defineCalls .* a login/
@@ -108,33 +108,29 @@ describe('opening calls', { timeout: 60_000 }, () => {
   })
 })
 
-it(
-  'the cookie of the opening reaches the random calls, so the check finds a mistake behind a login',
-  { timeout: 60_000 },
-  async () => {
-    const withCookie = (notesMax: number) =>
-      defineClass(
-        vault,
-        class extends listing(notesMax) {
-          override async login(password: string) {
-            this.ctx.setHeader('Set-Cookie', `id=${(await super.login(password)).session}; HttpOnly`)
-            return { session: '' }
-          }
-          override notes() {
-            return super.notes(this.ctx.header('Cookie')?.slice(3) ?? 'none')
-          }
-        },
-        { headers: true }
-      )
-    const run = (notesMax: number) =>
-      check(Vault, { versions: [withCookie(Infinity), withCookie(notesMax)], specifications })
-    assertPassed(await run(Infinity))
-    const report = await run(1)
-    expect(() => assertPassed(report)).toThrow('list')
-  }
-)
+it('the cookie of the opening reaches the random calls, so the check finds a mistake behind a login', async () => {
+  const withCookie = (notesMax: number) =>
+    defineClass(
+      vault,
+      class extends listing(notesMax) {
+        override async login(password: string) {
+          this.ctx.setHeader('Set-Cookie', `id=${(await super.login(password)).session}; HttpOnly`)
+          return { session: '' }
+        }
+        override notes() {
+          return super.notes(this.ctx.header('Cookie')?.slice(3) ?? 'none')
+        }
+      },
+      { headers: true }
+    )
+  const run = (notesMax: number) =>
+    check(Vault, { versions: [withCookie(Infinity), withCookie(notesMax)], specifications })
+  assertPassed(await run(Infinity))
+  const report = await run(1)
+  expect(() => assertPassed(report)).toThrow('list')
+})
 
-it('the check agrees with the host about redirects, in a patch and in a twin', { timeout: 60_000 }, async () => {
+it('the check agrees with the host about redirects, in a patch and in a twin', async () => {
   const redirecting = (notesMax: number) =>
     class extends listing(notesMax) {
       override async login(password: string) {

@@ -55,7 +55,7 @@ const merged: Mapping = async ({ sublevel, key }, { oldState, newState }) => {
   await newState.sublevel('members').put(key, { fee, mail })
 }
 
-describe('the `map` of a twin', { timeout: 120_000 }, () => {
+describe('the `map` of a twin', () => {
   it('stops the release and fails the check if it ignores a sublevel or a prefix', async () => {
     const text = "the `map` of version 2 ignores the stored data 'fees', 'mail'"
     expect((await judgeRelease(club, twin(onlyMembers))).fault).toMatchObject({ text })

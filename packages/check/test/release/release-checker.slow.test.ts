@@ -108,7 +108,7 @@ type Case = readonly [name: string, running: Loadable, released: Loadable, terms
 
 const lostInUpgrade = /^after the upgrade, data that the old code has stored is lost/
 
-describe('the check of a release', { timeout: 120_000 }, () => {
+describe('the check of a release', () => {
   it.for<readonly [RegExp, ...Case]>([
     [lostInUpgrade, 'a patch that moves a sublevel', notes(), notes({ sublevel: 'moved' })],
     [

@@ -6,7 +6,7 @@ import { checkUpgrade } from '../../src/index.js'
 import { moduleUrl, specifications } from './module-files.js'
 
 describe('a check of modules', () => {
-  it('runs in several workers and reports progress', { timeout: 60_000 }, async () => {
+  it('runs in several workers and reports progress', async () => {
     const progress: number[] = []
     const report = await checkUpgrade({
       versions: [moduleUrl('names.mjs'), moduleUrl('tags.mjs')],
@@ -20,7 +20,7 @@ describe('a check of modules', () => {
     expect(progress).toEqual(Array.from({ length: 20 }, (_, i) => i + 1))
   })
 
-  it('loads modules whose path leads through a link', { timeout: 60_000 }, async () => {
+  it('loads modules whose path leads through a link', async () => {
     const folder = createTemporaryFolder('instar-linked-')
     onTestFinished(() => rmSync(folder, { recursive: true }))
     symlinkSync(import.meta.dirname, join(folder, 'link'))
@@ -29,7 +29,7 @@ describe('a check of modules', () => {
     expect(report.passed).toBe(true)
   })
 
-  it('finds a transform that loses the state of a simulation object', { timeout: 60_000 }, async () => {
+  it('finds a transform that loses the state of a simulation object', async () => {
     const report = await checkUpgrade({
       versions: [moduleUrl('names.mjs'), moduleUrl('tags-forgotten.mjs')],
       specifications,
@@ -44,13 +44,13 @@ describe('a check of modules', () => {
     expect(report.failure?.transcript).toContain('upgrade to 2')
   })
 
-  it('changes the time zone in a restricted process too', { timeout: 60_000 }, async () => {
+  it('changes the time zone in a restricted process too', async () => {
     const versions = [moduleUrl('names.mjs'), moduleUrl('names-only-in-utc.mjs')]
     const { failure } = await checkUpgrade({ versions, seed: 1, workers: 1, budget: { histories: 10 } })
     expect(failure?.transcript).toMatch(/time zone \w+\/[^]*in the class of version 2 threw: planted: not UTC/)
   })
 
-  it('reports an error that the code throws outside of any call', { timeout: 60_000 }, async () => {
+  it('reports an error that the code throws outside of any call', async () => {
     const versions = [moduleUrl('names.mjs'), moduleUrl('names-throw-later.mjs')]
     await expect(checkUpgrade({ versions, seed: 1, workers: 1 })).rejects.toMatchObject({
       code: 'HostFailed',
@@ -58,7 +58,7 @@ describe('a check of modules', () => {
     })
   })
 
-  it('stops when its signal aborts', { timeout: 60_000 }, async () => {
+  it('stops when its signal aborts', async () => {
     const stopped = new AbortController()
     const checking = checkUpgrade({
       versions: [moduleUrl('names.mjs'), moduleUrl('tags.mjs')],

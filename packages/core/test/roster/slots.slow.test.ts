@@ -178,7 +178,7 @@ function misreading(
   return { hasSlot: view => shipped.hasSlot({ ...view, others: new Map(misread(view)) }) }
 }
 
-describe('the search finds the planted mistake', { timeout: 300_000 }, () => {
+describe('the search finds the planted mistake', () => {
   it.for<[string, keyof typeof cases, Partial<Rules>]>([
     [
       'a member keeps its request when it grants another',

@@ -34,7 +34,7 @@ test('lookups find members among 10,000 and 30,000 at the recorded cost', async 
     }
   }
   await expect(`${lines.join('\n')}\n`).toMatchFileSnapshot('lookup-costs.txt')
-}, 240_000)
+})
 
 describe('for a dead member that still counts as live', () => {
   const createNetwork = (size: number) => {

@@ -100,7 +100,7 @@ test('after a kill at any moment, a peer trusts all acknowledged documents and a
     )
     if ('print' in found && found.print !== prints[acknowledged]) acknowledged++
   }
-}, 600_000)
+})
 
 const damages = {
   cut: (bytes: Buffer, at: number) => bytes.subarray(0, at),
@@ -154,7 +154,7 @@ test('a damaged, missing or older file is detected, and never leads to an older 
   // If one of the two outcomes never occurred, the test would prove nothing.
   expect(outcomes.get('exact')).toBeGreaterThan(5)
   expect(outcomes.get('DataDirectoryDamaged')).toBeGreaterThan(5)
-}, 600_000)
+})
 
 /** Returns evenly spaced byte positions in a file. A long test run uses many more positions than a normal run. */
 function placesIn(length: number): readonly number[] {

@@ -28,39 +28,35 @@ const tables = [
   'users 3 admin=2 bio=0 code=2 id~3 name~2'
 ]
 
-it(
-  'counts all kinds of tables in PostgreSQL, with the logins of the usual images',
-  { ...needs('PostgreSQL'), timeout: 120_000 },
-  async () => {
-    const server = await startPostgresql()
-    const ports = [Number(new URL(server.create('shop')).port)]
-    server.sql('shop', schema)
-    const address = { executable: `${server.bin}/postgres`, ports, sockets: [] }
-    const count = (env: Record<string, string>) =>
-      countRowsWithClient(postgresqlDialect, buildPostgresqlClientCommand(address, 'shop'), env)
-    const secret = join(createTemporaryFolder(tmpdir()), 'secret')
-    writeFileSync(secret, `${passwordPart}@1\n`)
-    expect(await count({ POSTGRES_USER: 'app', POSTGRES_PASSWORD_FILE: secret })).toEqual(tables)
-    expect(await count({ POSTGRES_USER: 'app', POSTGRES_PASSWORD: 'wrong' })).toEqual([
-      expect.stringContaining('accepts no login')
-    ])
+it('counts all kinds of tables in PostgreSQL, with the logins of the usual images', needs('PostgreSQL'), async () => {
+  const server = await startPostgresql()
+  const ports = [Number(new URL(server.create('shop')).port)]
+  server.sql('shop', schema)
+  const address = { executable: `${server.bin}/postgres`, ports, sockets: [] }
+  const count = (env: Record<string, string>) =>
+    countRowsWithClient(postgresqlDialect, buildPostgresqlClientCommand(address, 'shop'), env)
+  const secret = join(createTemporaryFolder(tmpdir()), 'secret')
+  writeFileSync(secret, `${passwordPart}@1\n`)
+  expect(await count({ POSTGRES_USER: 'app', POSTGRES_PASSWORD_FILE: secret })).toEqual(tables)
+  expect(await count({ POSTGRES_USER: 'app', POSTGRES_PASSWORD: 'wrong' })).toEqual([
+    expect.stringContaining('accepts no login')
+  ])
 
-    // Rows that a new policy hides are no loss.
-    server.sql(
-      'shop',
-      `alter table users enable row level security, force row level security; alter user postgres password 'a $b'`,
-      'postgres'
-    )
-    const bitnami = { POSTGRESQL_USERNAME: 'app', POSTGRESQL_PASSWORD: `${passwordPart}@1` }
-    expect(await count(bitnami)).toEqual([
-      'db/users: the database user may not read all its rows',
-      ...tables.slice(0, -1)
-    ])
-    expect(await count({ ...bitnami, POSTGRESQL_POSTGRES_PASSWORD: 'a $b' })).toEqual(tables)
-  }
-)
+  // Rows that a new policy hides are no loss.
+  server.sql(
+    'shop',
+    `alter table users enable row level security, force row level security; alter user postgres password 'a $b'`,
+    'postgres'
+  )
+  const bitnami = { POSTGRESQL_USERNAME: 'app', POSTGRESQL_PASSWORD: `${passwordPart}@1` }
+  expect(await count(bitnami)).toEqual([
+    'db/users: the database user may not read all its rows',
+    ...tables.slice(0, -1)
+  ])
+  expect(await count({ ...bitnami, POSTGRESQL_POSTGRES_PASSWORD: 'a $b' })).toEqual(tables)
+})
 
-it('judges migrations in PostgreSQL as in SQLite', { ...needs('PostgreSQL'), timeout: 300_000 }, async () => {
+it('judges migrations in PostgreSQL as in SQLite', needs('PostgreSQL'), async () => {
   const server = await startPostgresql()
   const ports = [Number(new URL(server.create('shop')).port)]
   const client = buildPostgresqlClientCommand({ executable: `${server.bin}/postgres`, ports, sockets: [] }, 'shop')

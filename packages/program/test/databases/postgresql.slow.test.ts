@@ -8,7 +8,7 @@ import { startPostgresql } from '../../../../test/fixtures/postgresql-server.js'
 import { createPostgresqlTools } from '../../src/databases/postgresql.js'
 import { createTemporaryFolder } from '../files/folders.js'
 
-const options = { ...needs('PostgreSQL'), timeout: 120_000 }
+const options = needs('PostgreSQL')
 
 async function setUp() {
   const server = await startPostgresql()

@@ -154,8 +154,7 @@ describe.each(budget([tmpdir()], [tmpdir(), '/dev/shm'].filter(existsSync)))(
           }
         }
         expect(step).toBeGreaterThan(15)
-      },
-      120_000
+      }
     )
   }
 )

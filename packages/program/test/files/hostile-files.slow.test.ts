@@ -107,21 +107,17 @@ describe('files that a service controls', needs('Linux'), () => {
     'LOCK',
     '000003.log',
     '000001.dbtmp'
-  ])(
-    'lead no operation outside through %s',
-    async name => {
-      for (const [trap, set] of Object.entries(traps))
-        for (const [title, operation] of Object.entries(operations)) {
-          const made = create()
-          if (operation === backup) await (await openStateDatabase(made.state)).close()
-          if (name === 'snapshot/files') await prepareSnapshot(made.state, true, signal)
-          made.replace(name, path => set(path, made.outside))
-          await Promise.allSettled([operation(made.state)])
-          made.assertHarmless(`${title} with ${trap}`)
-        }
-    },
-    60_000
-  )
+  ])('lead no operation outside through %s', async name => {
+    for (const [trap, set] of Object.entries(traps))
+      for (const [title, operation] of Object.entries(operations)) {
+        const made = create()
+        if (operation === backup) await (await openStateDatabase(made.state)).close()
+        if (name === 'snapshot/files') await prepareSnapshot(made.state, true, signal)
+        made.replace(name, path => set(path, made.outside))
+        await Promise.allSettled([operation(made.state)])
+        made.assertHarmless(`${title} with ${trap}`)
+      }
+  })
 
   it.each(['.instar-moved', '.instar-moving'])('may have the name %s, and are rolled back like others', async name => {
     const made = create()

@@ -112,7 +112,7 @@ describe.each(budget([tmpdir()], [tmpdir(), '/dev/shm'].filter(existsSync)))(
         states.note()
         await states.checkAll(`in run ${run}`)
       }
-    }, 600_000)
+    })
   }
 )
 

@@ -138,7 +138,7 @@ it('runs a migration while the processes before the main process run', async () 
   expect(await order()).toBe('+db setup migrate-app -db')
 })
 
-it('restarts a frozen database, but not a process that waits for it', { timeout: 120_000 }, async () => {
+it('restarts a frozen database, but not a process that waits for it', async () => {
   await runner.start(jobWith(), 'old')
   const ended = nextEnd()
   await Promise.all(['app', 'db'].map(name => writeFile(pathOf(`${name}.hangs`), '')))

@@ -4,7 +4,7 @@
 
 import fc from 'fast-check'
 import { assert, expect, it } from 'vitest'
-import { propertyRuns, propertyTimeout } from '../../../../test/property-budget.js'
+import { propertyRuns } from '../../../../test/property-budget.js'
 import * as ask from '../../src/supervisor/queries.js'
 import { createSupervisorState, type SupervisorEffect, type SupervisorEvent } from '../../src/supervisor/state.js'
 import { applySupervisorEvent } from '../../src/supervisor/supervise.js'
@@ -264,16 +264,12 @@ function play(story: Story, rules: typeof ask): void {
   boot.settle()
 }
 
-it(
-  'no order of events repeats a migration, or lets half-migrated data commit (R25)',
-  { timeout: propertyTimeout(60_000) },
-  () => {
-    fc.assert(
-      fc.property(stories, each => play(each, ask)),
-      { numRuns: propertyRuns(2000) }
-    )
-  }
-)
+it('no order of events repeats a migration, or lets half-migrated data commit (R25)', () => {
+  fc.assert(
+    fc.property(stories, each => play(each, ask)),
+    { numRuns: propertyRuns(2000) }
+  )
+})
 
 it.for<[Partial<typeof ask>, string]>([
   [{ selectProcessesToStopAfterMigration: () => 'all' }, 'a migration gets a second start'],

@@ -48,7 +48,7 @@ async function attack(mode: 'confined' | 'free'): Promise<Outcome> {
   return JSON.parse(stdout) as Outcome
 }
 
-describe('confined code', { ...needs('Linux'), timeout: 60_000 }, () => {
+describe('confined code', needs('Linux'), () => {
   it('cannot reach anything outside its own folder', async () => {
     const { done, attempts } = await attack('confined')
     expect(done).toEqual([])
