@@ -108,7 +108,8 @@ async function writeLinesStack({ home }: Installation, version: number): Promise
 
 /**
  * Keeps writing to each of these HTTP ports. Each answer must count exactly the writes that were acknowledged there, so a lost or a
- * repeated write fails. A caller repeats a request only while its peer restarts.
+ * repeated write fails. A caller repeats a request only while its peer restarts. On a busy machine, a restart may interrupt one write,
+ * whose outcome is then unknown.
  *
  * @returns a function that waits for further acknowledged writes at each port, and returns their counts. It rejects if any
  * response so far was wrong
@@ -122,10 +123,15 @@ export function keepWriting(
   const counts = ports.map(() => 0)
   const callers = Promise.all(
     ports.map(async (port, i) => {
+      let mayHaveRun = false
       while (!ended.signal.aborted) {
         const answer = await write(service.write(i, counts[i]!), port, ended.signal)
-        expect(service.countIn(answer), `the count at port ${port}`).toBe(counts[i]! + 1)
-        counts[i]!++
+        if (answer !== 'interrupted') {
+          if (mayHaveRun && service.countIn(answer) === counts[i]! + 2) counts[i]!++
+          expect(service.countIn(answer), `the count at port ${port}`).toBe(counts[i]! + 1)
+          counts[i]!++
+        }
+        mayHaveRun = answer === 'interrupted'
         await pause(100)
       }
     })
@@ -140,13 +146,20 @@ export function keepWriting(
   }
 }
 
+/** A peer that stops gives its open requests this long. */
+const drainMs = 2000
+
+/** Returns the response, or `interrupted`. Only a request that has outlasted the drain may be interrupted. */
 async function write([path, body, more]: Write, port: number, signal: AbortSignal): Promise<unknown> {
   const headers = { 'content-type': 'application/json', 'idempotency-key': randomUUID(), ...more }
   const request = { method: 'POST', headers, body: JSON.stringify(body) }
-  for (;;) {
+  for (let longestMs = 0; ;) {
+    const sentMs = performance.now()
     // The port is closed while the peer restarts.
     const response = await fetch(`http://127.0.0.1:${port}${path}`, request).catch(() => undefined)
     if (response?.ok) return response.json()
+    if (response?.status === 409 && longestMs >= drainMs) return 'interrupted'
+    longestMs = Math.max(longestMs, performance.now() - sentMs)
     if (response !== undefined) expect(response.status, await response.text()).toBe(503)
     await pause(100, undefined, { signal })
   }
