@@ -5,18 +5,28 @@ import { dirname } from 'node:path'
 import { promisify } from 'node:util'
 import { useAndClose } from '@instar/formats'
 
+let canSync = true
+
+/**
+ * Turns off the syncs of this process until it exits. Only for a process whose files are deleted afterwards, such as a rehearsal: Node's
+ * permission model forbids fsync there.
+ */
+export function disableFileSyncs(): void {
+  canSync = false
+}
+
 /** The data to write at the current position, or a function that changes the file. */
 type FileContent = string | Uint8Array | ((file: FileHandle) => Promise<void>)
 
 /** Changes an open file, and waits until its data and its size are on disk. All synced writes of files pass through this function. */
 export async function writeSynced(file: FileHandle, content: FileContent): Promise<void> {
   await (typeof content === 'function' ? content(file) : file.writeFile(content))
-  await file.datasync()
+  if (canSync) await file.datasync()
 }
 
 /** Syncs an existing file or directory. Until a directory is synced, a power cut can undo the creation or renaming of a file in it. */
 export async function syncPath(path: string | Buffer): Promise<void> {
-  await useAndClose(await open(path, 'r'), handle => handle.sync())
+  if (canSync) await useAndClose(await open(path, 'r'), handle => handle.sync())
 }
 
 /** Above this number of files, one sync of the whole file system is faster than a sync of each file. */

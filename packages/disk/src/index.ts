@@ -2,6 +2,7 @@ export { AppendOnlyFile } from './append-only-file.js'
 export { bundleFolderOf, bundleStoreFolderOf, dataPaths, type DataPaths } from './data-paths.js'
 export { isDatabaseLockedError, toDiskError, translateDiskErrors } from './disk-errors.js'
 export {
+  disableFileSyncs,
   replaceFileAtomically,
   syncFolderTree,
   syncPath,

@@ -1,4 +1,5 @@
 import { Socket } from 'node:net'
+import { disableFileSyncs } from '@instar/disk'
 import {
   CallError,
   InstarError,
@@ -84,6 +85,7 @@ async function load(request: HostLoadRequest): Promise<readonly FacadeDescriptio
   const { scratch, back, running } = request
   const hasNetwork = scratch === false || request.plan.object.port !== undefined
   if (!hasNetwork) disableNetworkAccess()
+  if (scratch !== false) disableFileSyncs()
   loaded = request
   if (Object.keys(request.config).length > 0) redact = createRedactor(request.config)
   if (scratch === 'copy') {

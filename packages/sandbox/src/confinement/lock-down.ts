@@ -5,15 +5,16 @@ import os, { constants } from 'node:os'
 import traceEvents from 'node:trace_events'
 import v8 from 'node:v8'
 import vm from 'node:vm'
+import { disableFileSyncs } from '@instar/disk'
 import { describeMissingPermission, type MissingPermission } from './forbidden-actions.js'
 import { disableNetworkAccess, replacePropertyPermanently } from './refuse-network.js'
 
 const attemptsMax = 20
-const permissionChannels = ['fs', 'child', 'worker', 'addon', 'inspector', 'wasi', 'net']
+const permissionChannels = ['fs', 'child', 'worker', 'addon', 'inspector', 'wasi', 'net', 'ffi']
 
 /**
- * Disables dangerous features until the process exits. Node's permission model does not cover these features: the network, signals to other
- * processes, native code, and some Node 24 functions that can write any file. Call this function after loading all of Instar's modules,
+ * Disables dangerous features until the process exits. Node's permission model does not cover these features: signals to other
+ * processes, native code, and some functions that can write any file. Call this function after loading all of Instar's modules,
  * including LevelDB, and before loading the author's code.
  *
  * @returns a live list of up to 20 forbidden actions that the code has attempted. Pass it to {@link describeForbiddenActions}.
@@ -34,6 +35,7 @@ export function lockDown(): readonly string[] {
   const refuseAllOf = (module: object, attempt: string): void => {
     for (const [name, value] of Object.entries(module)) if (typeof value === 'function') refuse(module, name, attempt)
   }
+  disableFileSyncs()
   disableNetworkAccess(onAttempt)
   refuseSignals(() => onAttempt('signal a process'))
   for (const name of ['_debugProcess', '_debugEnd']) refuse(process, name, 'signal a process')
