@@ -12,6 +12,7 @@ import type { SandboxAccess } from '@instar/sandbox'
  * - can read Instar, its dependencies and the given folders
  * - can write only to the folders in `write`
  * - cannot start processes
+ * - can use sockets, which its channel for calls needs. The process then disables the network itself
  * - can use native addons, which LevelDB needs
  * - can start threads, which the watchdog needs
  *
@@ -27,9 +28,11 @@ export function buildNodePermissionArguments(read: readonly string[], write: rea
     '--permission',
     '--allow-addons',
     '--allow-worker',
-    // Suppress Node's warning about the two flags above. Otherwise that warning would be reported as the cause of every crash that prints
-    // nothing itself.
+    '--allow-net',
+    // Suppress Node's warnings about the flags above. Otherwise they would be reported as the cause of every crash that prints nothing
+    // itself.
     '--disable-warning=SecurityWarning',
+    '--disable-warning=ExperimentalWarning',
     ...readable.map(path => `--allow-fs-read=${path}`),
     ...write.map(path => `--allow-fs-write=${path}`)
   ]

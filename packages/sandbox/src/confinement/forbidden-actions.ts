@@ -13,6 +13,7 @@ const verbs: Readonly<Record<string, string>> = {
   ChildProcess: 'start the program',
   WorkerThreads: 'start a thread',
   Addon: 'load native code',
+  FFI: 'call native code',
   Inspector: 'open a debugger',
   WASI: 'use WASI'
 }

@@ -12,8 +12,9 @@ export type ForbiddenActionListener = (attempt: string) => void
  * Disables the network until this process ends: connections, servers, datagrams, Unix sockets and name lookups. HTTP, TLS and `fetch` then
  * fail with EACCES, as if the system did not allow them.
  *
- * Node's permission model covers the network only from Node 25 on. So this function replaces the internal methods through which Node uses
- * the network. The original methods remain reachable only from a new thread, or if the process runs without `--permission`.
+ * Node's permission model can deny the network too, but it then also denies a socket that the process has inherited. So this function
+ * replaces the internal methods through which Node uses the network. The original methods remain reachable only from a new thread, or if
+ * the process runs without `--permission`.
  */
 export function disableNetworkAccess(onAttempt: ForbiddenActionListener = () => undefined): void {
   const { tcp, pipe, udp, resolver } = findHandlePrototypes()
