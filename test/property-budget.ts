@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 
 /**
  * The total minutes that all property tests take on two cores, for each budget. `normal` and `large` are estimates, and `drawn` is the time

@@ -26,7 +26,11 @@ type Schema = z.core.JSONSchema.JSONSchema
 
 /** Lists each field as "<path> <limits>", and each allowed word as "<path> =<word>". */
 function fieldsOf(schema: z.ZodType): string[] {
-  return [...new Set(linesOf(z.toJSONSchema(schema, { io: 'input' }), []))].sort()
+  // The files have this pattern without its flag `i`, which zod spells out from 4.7 on.
+  const lines = linesOf(z.toJSONSchema(schema, { io: 'input' }), []).map(line =>
+    line.replace('[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}', '[a-z0-9][a-z0-9_.-]{0,62}')
+  )
+  return [...new Set(lines)].sort()
 }
 
 function linesOf(schema: Schema, path: readonly string[]): string[] {

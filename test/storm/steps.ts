@@ -1,5 +1,5 @@
 // The steps of a storm, and the random scenarios that consist of them.
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { ReleaseChange } from './author.js'
 import { repeatedModules, stepEdits } from './sources.js'
 import { codeDefects, machineFaults, minuteMs } from './world.js'

@@ -2,7 +2,7 @@
 import type { Wait } from '@instar/core'
 import { createFailureReason, type UpgradeStep } from '@instar/formats'
 import { findRollOutBlocker } from '@instar/planner'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { budget, propertyRuns } from '../property-budget.js'
 import type { PlantedBug } from './promises.js'
@@ -13,7 +13,7 @@ import { minuteMs } from './world.js'
 /** Fails with the shortest scenario that it finds within three minutes of the first breach. */
 function search(among: fc.Arbitrary<StormScenario>, numRuns: number): Promise<void> {
   let shrinksUntilMs = Infinity
-  const keepsPromises = fc.asyncProperty(fc.noBias(among), async scenario => {
+  const keepsPromises = fc.property(fc.noBias(among), async scenario => {
     if (performance.now() > shrinksUntilMs) return
     try {
       await new Storm(scenario).run()
@@ -22,7 +22,11 @@ function search(among: fc.Arbitrary<StormScenario>, numRuns: number): Promise<vo
       throw breach
     }
   })
-  return fc.assert(keepsPromises, { numRuns, includeErrorInReport: true })
+  return fc.assert(keepsPromises, {
+    numRuns,
+    noDefaultPlugins: true,
+    plugins: [fc.defaultReporter({ includeErrorInReport: true })]
+  })
 }
 
 const timeout = budget(600_000, 7_200_000)

@@ -12,7 +12,7 @@ import {
 } from '@instar/signer/internal'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { propertyRuns } from '../property-budget.js'
 import { excludedPeersTargetPath, revokedSerialsTargetPath } from '../../packages/signer/src/metadata/admission.js'
@@ -68,9 +68,9 @@ function judgeWithoutCache(trusted: TrustState, bytes: Uint8Array) {
     : toPeerAdmission(dropConfirmationByRevokedWitness(trusted, verdict.value))
 }
 
-test('cached and stored results equal a new verification, through revocations, other keys and restarts', () => {
+test('cached and stored results equal a new verification, through revocations, other keys and restarts', async () => {
   const steps = fc.array(fc.tuple(fc.nat(states.length - 1), fc.boolean()))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.constantFrom(...certificates), steps, (bytes, history) => {
       let trusted = state
       let verification = new CachedCertificateVerification()

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/cli/testing'
 import type { PeerStatus } from '@instar/node/control'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { propertyRuns } from '../property-budget.js'
 import { marks, newContractKinds, type Kind, type Shape } from '../fixtures/marks/marks.js'
@@ -193,6 +193,6 @@ describe('no acknowledged command is lost', () => {
       { weight: 1, arbitrary: fc.tuple(newContract, newContract).map(repair => ({ repair })) }
     )
     const chains = fc.array(step, { minLength: 14, maxLength: 14 })
-    await fc.assert(fc.asyncProperty(chains, expectNothingLost), { numRuns: propertyRuns(1, 20), endOnFailure: true })
+    await fc.assert(fc.property(chains, expectNothingLost), { numRuns: propertyRuns(1, 20), endOnFailure: true })
   })
 })

@@ -3,10 +3,11 @@
 import type { ResultSchema } from '@instar/simulator-runtime'
 import { type as arktype2 } from 'arktype'
 import { type as arktype3 } from 'arktype-3'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import * as v from 'valibot'
 import { z as zod46 } from 'zod'
 import { z as zod43 } from 'zod-4.3'
+import { sampleArbitrary } from '@instar/check/sample'
 
 type Zod = typeof zod46
 type Valibot = v.GenericSchema
@@ -104,7 +105,7 @@ const scalars = [
 const dates = ['2026-01-01T00:00', '2026-01-01T00:00:00Z', '2026-01-01T00:00:00+02:00']
 
 function thinOut<T>(values: readonly T[], count: number): T[] {
-  return values.length <= count ? [...values] : fc.sample(fc.constantFrom(...values), { numRuns: count, seed: 1 })
+  return values.length <= count ? [...values] : sampleArbitrary(fc.constantFrom(...values), count, 1)
 }
 
 /** Returns values that resemble those of a type. Many of them are valid. */

@@ -1,5 +1,5 @@
 import type { ResultSchema } from '@instar/simulator-runtime'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import { compareValidators } from '../src/validators/compare-validators.js'
@@ -22,7 +22,7 @@ const numRuns = propertyRuns(60, 3000)
 const edits = randomType.chain(old => fc.tuple(fc.constant(old), mutate(old)))
 
 describe.each(Object.keys(libraries))('the reader of %s', library => {
-  it('accepts an edit only if the library accepts every old value', () => {
+  it('accepts an edit only if the library accepts every old value', async () => {
     const verdicts = new Set<string>()
     const property = fc.property(edits, ([before, after]) => {
       const [old, next] = [build(library, before), build(library, after)]
@@ -34,12 +34,12 @@ describe.each(Object.keys(libraries))('the reader of %s', library => {
         verdict
       ).toBeUndefined()
     })
-    fc.assert(property, { numRuns })
+    await fc.assert(property, { numRuns })
     expect([...verdicts]).toEqual(expect.arrayContaining(['refused', 'extension']))
   })
 
   it('finds no difference in an unchanged type, and nor do the samples', async () => {
-    const property = fc.asyncProperty(randomType, async type => {
+    const property = fc.property(randomType, async type => {
       const [old, next] = [contractWith(build(library, type)), contractWith(build(library, type))]
       expect(judge(old, next)).toMatch(/same|uncompared/)
       expect(await compareValidators(old, next)).toEqual([])
@@ -52,11 +52,11 @@ describe.each(Object.keys(libraries))('the reader of %s', library => {
 it.each([
   ['zod 4.3', 'zod 4.6', /partialRecord/],
   ['arktype 2', 'arktype 3', /datetime|offset|coerced/]
-])('a type has the same normal form in %s and %s', (older, newer, changed) => {
+])('a type has the same normal form in %s and %s', async (older, newer, changed) => {
   const property = fc.property(randomType, type => {
     fc.pre(!changed.test(JSON.stringify(type)))
     const [old, next] = [older, newer].map(library => summarize(contractWith(build(library, type))))
     expect([next?.methods, next?.types?.fingerprint]).toEqual([old?.methods, old?.types?.fingerprint])
   })
-  fc.assert(property, { numRuns })
+  await fc.assert(property, { numRuns })
 })

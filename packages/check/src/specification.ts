@@ -1,5 +1,5 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
-import type fc from 'fast-check'
+import type * as fc from 'fast-check'
 import type { ArgumentsOf } from '@instar/simulator-runtime/internal'
 import type { Contract, UpgradeDefinition, CommandNames, ReadOnlyStateView, StateView } from '@instar/simulator-runtime'
 import type { NetworkSpecification } from './network-specification.js'

@@ -5,7 +5,7 @@ import { CallError } from '@instar/formats'
 import { type CallHeader, RpcCaller, type RpcCallerInit } from '@instar/rpc'
 import { decodeValue, encodeValue, openSession, openSessionMethodName } from '@instar/simulator-runtime/codec'
 import { createTestObject, type TestObject } from '@instar/simulator-runtime/testing'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import { copyUpgrade, tally, tallyV1, twinUpgrade } from './tally.js'
@@ -219,7 +219,7 @@ it.each([
   async (_, upgrade) => {
     const isLossy = upgrade !== twinUpgrade
     await fc.assert(
-      fc.asyncProperty(steps, async schedule => {
+      fc.property(steps, async schedule => {
         const directory = await mkdtemp(join(tmpdir(), 'instar-once-'))
         const world = await World.create(directory, upgrade)
         try {

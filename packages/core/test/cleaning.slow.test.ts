@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type ClassUpgrade, sha256Hex } from '@instar/formats'
 import { propertyRuns } from '../../../test/property-budget.js'
@@ -102,8 +102,8 @@ function act(simulation: Simulation, move: Move, published: { count: number }): 
   }
 }
 
-test('cleanup deletes nothing that a peer still needs, and eventually deletes everything else (§14)', () => {
-  fc.assert(
+test('cleanup deletes nothing that a peer still needs, and eventually deletes everything else (§14)', async () => {
+  await fc.assert(
     fc.property(fc.nat(), fc.array(moves, { minLength: 12, maxLength: 30, size: 'max' }), (seed, history) => {
       const simulation = world(seed)
       const published = { count: 1 }

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { HostPlan } from '@instar/formats'
 import { propertyRuns } from '../../../test/property-budget.js'
@@ -99,8 +99,8 @@ describe('a process that crashes', () => {
     dieAtRandom(111885, 39)
   })
 
-  it('repeatedly, at any step and at any of three peers, still reaches the newest version', () => {
-    fc.assert(
+  it('repeatedly, at any step and at any of three peers, still reaches the newest version', async () => {
+    await fc.assert(
       fc.property(seeds, rates, (seed, oneIn) => {
         for (const peer of dieAtRandom(seed, oneIn).peers) {
           const joined = peer.disk.journal.find(entry => entry.type === 'joined')

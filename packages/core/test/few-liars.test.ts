@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { versionPhases, type Announcement, type Phase } from '@instar/formats'
 import { propertyRuns } from '../../../test/property-budget.js'
@@ -18,8 +18,8 @@ const lie = fc.record({
   served: fc.constantFrom<[number, number]>([1, 1], [2, 2], [1, 9])
 })
 
-it('an honest peer upgrades, whatever 4 of 100 admitted peers announce', () => {
-  fc.assert(
+it('an honest peer upgrades, whatever 4 of 100 admitted peers announce', async () => {
+  await fc.assert(
     fc.property(fc.tuple(lie, lie, lie, lie), lies => {
       const simulation = new Simulation({ peers: 1, seed: 1 })
       const peer = simulation.peers[0]!

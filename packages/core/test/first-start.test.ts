@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { createFailureReason, type ClassUpgrade, type HostPlan } from '@instar/formats'
 import { classUpgrade, createVersionLog } from '../../formats/test/descriptors.js'
@@ -272,7 +272,7 @@ describe('a first start (R25)', () => {
     expect([pass(), world.rollbacks]).toEqual([phase, ['copy']])
   })
 
-  it('commits no half-migrated data in any order of reboots, crashes, restarts, halts and resumes', () => {
+  it('commits no half-migrated data in any order of reboots, crashes, restarts, halts and resumes', async () => {
     const actions = fc.constantFrom('reboot', 'crash', 'kill', 'finish', 'restart', 'rollBack', 'resume')
     const steps = fc.array(fc.tuple(fc.oneof(fc.nat(100), fc.nat(20_000)), actions))
     const terms = fc.record({
@@ -293,6 +293,6 @@ describe('a first start (R25)', () => {
       act.finish()
       return pass() !== 'committed' || world.data === 'whole'
     })
-    fc.assert(property)
+    await fc.assert(property)
   })
 })

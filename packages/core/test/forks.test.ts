@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import {
   type Announcement,
@@ -260,7 +260,7 @@ describe('halts, forks and decisions in any order', () => {
     peer => peer.trust({ fact: 'resume', version: 2, order: `order ${peer.simulation.nowMs}` })
   ]
 
-  it('never let a stopped version start, survive restarts, and end in the state that the last order requires', () => {
+  it('never let a stopped version start, survive restarts, and end in the state that the last order requires', async () => {
     const event = fc.record({
       atMs: fc.integer({ min: 0, max: 2500 }),
       word: fc.integer({ min: 0, max: words.length - 1 })
@@ -270,7 +270,7 @@ describe('halts, forks and decisions in any order', () => {
       { atMs: 1447, word: 2 },
       { atMs: 2412, word: 1 }
     ]
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 1_000_000 }),
         fc.array(event, { minLength: 1, maxLength: 6 }),

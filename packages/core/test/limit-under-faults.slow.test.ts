@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { budget, propertyRuns } from '../../../test/property-budget.js'
 import type { CoreEvent } from '../src/index.js'
@@ -114,8 +114,8 @@ function runStorm(seed: number, mistake?: Mistake): void {
 it(
   'keeps the limit through partitions, crashes, lost messages and wrong clocks, and finishes afterwards',
   { timeout: budget(600_000, 7_200_000) },
-  () => {
-    fc.assert(
+  async () => {
+    await fc.assert(
       fc.property(fc.noBias(fc.nat()), seed => runStorm(seed)),
       { numRuns: propertyRuns(30, 10_000), endOnFailure: true }
     )

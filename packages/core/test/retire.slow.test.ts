@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { type Announcement, createFailureReason } from '@instar/formats'
 import { listServedOldVersions, lowestRunnableVersion, type PeerAdmission, type PeerState } from '../src/index.js'
@@ -174,7 +174,7 @@ function statement(floor: number, log: ReturnType<typeof createVersionLog>): Ann
 }
 
 describe('a peer', () => {
-  it('never retires a version that it runs or may roll back to', () => {
+  it('never retires a version that it runs or may roll back to', async () => {
     const events = fc.array(
       fc.oneof(
         fc.constant({ do: 'wait' as const }),
@@ -185,7 +185,7 @@ describe('a peer', () => {
       ),
       { maxLength: 12 }
     )
-    fc.assert(
+    await fc.assert(
       fc.property(events, fc.boolean(), (all, isDated) => {
         const notAfter = isDated ? { notAfter: '2020-01-01T00:00:00.000Z' } : {}
         const [simulation, peer] = simulateOnePeer(4, version => ({

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { type Announcement, chainIdPrefixOf, omitUndefined, versionPhases } from '@instar/formats'
 import { propertyRuns } from '../../../test/property-budget.js'
@@ -117,9 +117,9 @@ const worlds = fc.record({
 })
 const events = 150
 
-it('the cached counts match a full recount for every rule, after every event', () => {
+it('the cached counts match a full recount for every rule, after every event', async () => {
   const seen = new Set<string>()
-  fc.assert(
+  await fc.assert(
     fc.property(worlds, ({ seed, others, isWholeClass }) => {
       const peer = waitingPeer(seed)
       const self = {
@@ -164,8 +164,8 @@ it('the cached counts match a full recount for every rule, after every event', (
   expect(seen.size, 'both gates were open and closed in all combinations').toBe(4)
 })
 
-it('decides and announces the same as a peer that runs all rules after every input', () => {
-  fc.assert(
+it('decides and announces the same as a peer that runs all rules after every input', async () => {
+  await fc.assert(
     fc.property(worlds, ({ seed, others }) => {
       const [lazy, eager] = [waitingPeer(seed), waitingPeer(seed)]
       const outcomeOf = ({ state, disk }: SimulatedPeer) => [state.announced, state.lastEffect, disk.journal.length]

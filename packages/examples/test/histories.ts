@@ -1,6 +1,6 @@
 import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 import { createTestObject, type TestObject } from '@instar/simulator-runtime/testing'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

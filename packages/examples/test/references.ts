@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { colours, defaultMode, everyone, type Acl, type Colour, type Mode } from '../src/index.js'
 import type { Call, ReferenceModel } from './histories.js'
 

@@ -8,7 +8,7 @@ import {
   type SimulationDefinition,
   type UpgradeDefinition
 } from '@instar/simulator-runtime'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import {
@@ -55,7 +55,7 @@ describe('every sequence of calls and events', () => {
     async name => {
       const example = right[name] as Example
       await fc.assert(
-        fc.asyncProperty(arbitraryHistories(example, lengths), async history => {
+        fc.property(arbitraryHistories(example, lengths), async history => {
           expect(await validateHistory(example, history)).toBeUndefined()
         }),
         { numRuns: propertyRuns(15, 800) }
@@ -232,13 +232,13 @@ const mistakes: Readonly<Record<string, Example>> = {
 describe('the same test detects', () => {
   it.each(Object.keys(mistakes))('%s', async name => {
     const example = mistakes[name] as Example
-    const run = await fc.check(
-      fc.asyncProperty(arbitraryHistories(example, { minLength: 20, maxLength: 60 }), async history => {
+    const run = fc.assert(
+      fc.property(arbitraryHistories(example, { minLength: 20, maxLength: 60 }), async history => {
         expect(await validateHistory(example, history)).toBeUndefined()
       }),
       { numRuns: 300, seed: 1, endOnFailure: true }
     )
-    expect(run.failed).toBe(true)
+    await expect(run).rejects.toThrow('Property failed')
   })
 
   it('a mistake and reports the calls that lead to it', async () => {

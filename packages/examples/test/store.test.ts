@@ -1,5 +1,5 @@
 import { CallError } from '@instar/formats'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { SelfCheckingWorkload, type StoreClient } from '../src/demo/checked-load.js'
 import type { Sibling } from '../src/store/contracts.js'
@@ -8,9 +8,9 @@ import { Ring } from '../src/store/ring.js'
 import { listUnreplacedWrites, mergeVersionVectors, toSibling } from '../src/store/siblings.js'
 
 describe('the ring', () => {
-  it('lets a read ask all former owners of a key after a store has joined', () => {
+  it('lets a read ask all former owners of a key after a store has joined', async () => {
     const ids = fc.uniqueArray(fc.uuid(), { minLength: 4, maxLength: 12 })
-    fc.assert(
+    await fc.assert(
       fc.property(ids, fc.string(), (stores, key) => {
         const owners = new Ring(stores.slice(1)).ownersOf(key)
         expect(new Set(owners).size).toBe(3)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import {
@@ -49,10 +49,10 @@ class Copies {
 }
 
 describe('two running copies of one peer', () => {
-  it('find out which copy started later and suspend it, whatever the order of their announcements', () => {
+  it('find out which copy started later and suspend it, whatever the order of their announcements', async () => {
     const ids = fc.tuple(fc.nat(1000), fc.nat(1000)).filter(([a, b]) => a !== b)
     const heard = fc.array(fc.constantFrom<Place>(0, 1), { maxLength: 6 })
-    fc.assert(
+    await fc.assert(
       fc.property(ids, fc.nat(3), heard, (ids, laterMs, heard) => {
         const copies = new Copies(ids, [5, 5 + laterMs])
         for (const i of heard) {

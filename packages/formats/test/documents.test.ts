@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import {
@@ -52,7 +52,7 @@ describe('reading JSON from a peer', () => {
     expect(parseBoundedJson(bytesOf('{"a":"[[[[[\\"[[[[["}'), limits)).toMatchObject({ verdict: 'accept' })
   })
 
-  it('never throws, whatever the bytes', () => {
+  it('never throws, whatever the bytes', async () => {
     const readers = [
       (bytes: Uint8Array) => parseBoundedJson(bytes, limits),
       parseDescriptor,
@@ -66,7 +66,7 @@ describe('reading JSON from a peer', () => {
         return bytes
       })
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(fc.uint8Array({ maxLength: 300 }), nearlyJson), bytes => {
         for (const read of readers) expect(['accept', 'ignore', 'reject']).toContain(read(bytes).verdict)
       }),

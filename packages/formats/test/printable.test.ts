@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { toOneLine, toPrintableJson } from '../src/index.js'
 
@@ -8,8 +8,8 @@ const text = fc.string({
   unit: fc.constantFrom(...Array.from('aé語"\\ \n\r\t\u001b\u007f\u009b\u061c\u200f\u2028\u202e\u2067'))
 })
 
-it('one line of text has no control characters, and keeps all others', () => {
-  fc.assert(
+it('one line of text has no control characters, and keeps all others', async () => {
+  await fc.assert(
     fc.property(text, given => {
       const line = toOneLine(given)
       expect(line).not.toMatch(steering)
@@ -18,8 +18,8 @@ it('one line of text has no control characters, and keeps all others', () => {
   )
 })
 
-it('printable JSON has no control characters, and parses to the same value', () => {
-  fc.assert(
+it('printable JSON has no control characters, and parses to the same value', async () => {
+  await fc.assert(
     fc.property(text, given => {
       const json = toPrintableJson(JSON.stringify({ [given]: given }))
       expect(json).not.toMatch(steering)

@@ -1,9 +1,9 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { SortedList } from '../src/primitives/sorted-list.js'
 
-it('matches a sorted array after every change, while chunks are split and removed', () => {
-  fc.assert(
+it('matches a sorted array after every change, while chunks are split and removed', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.nat(30), { size: 'medium' }), fc.nat(30), (toggled, low) => {
       const list = new SortedList<number>((a, b) => a < b, 3)
       const plain = new Set<number>()

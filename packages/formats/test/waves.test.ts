@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import { findReasonToWaitForWave, sortIntoWaves, type WaveOrder, type WaveStatus } from '../src/schedule/waves.js'
@@ -34,9 +34,9 @@ const peer = fc.record({
   pausedBy: fc.option(id, { nil: undefined, freq: 2 })
 })
 
-it('sorts and decides like the dumb twin', () => {
+it('sorts and decides like the dumb twin', async () => {
   const kinds = new Set<string | undefined>()
-  fc.assert(
+  await fc.assert(
     fc.property(
       orders,
       peer,

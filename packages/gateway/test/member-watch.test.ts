@@ -1,7 +1,7 @@
 import { createPeerState, type PeerAdmission } from '@instar/core'
 import { defaultPolicy, defaultTiming, type Announcement } from '@instar/formats'
 import { MembershipSnapshot } from '@instar/simulator-runtime/internal'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { certifiedAdmission, createAnnouncement, strangerAdmission } from '../../core/test/claims.js'
 import { classUpgrade, createLogOfUpgrades, gatewayUpgrade } from '../../formats/test/descriptors.js'
@@ -98,7 +98,7 @@ test('neither the progress of a roll-out nor time causes a scan', () => {
   expect([state.roster.get('ann')?.announcement.seq, scan.mock.calls]).toEqual([2, []])
 })
 
-test('after any changes, the list equals that of a fresh scan', () => {
+test('after any changes, the list equals that of a fresh scan', async () => {
   useFakeTimers()
   const change = fc.constantFrom<{
     admission?: object
@@ -111,7 +111,7 @@ test('after any changes, the list equals that of a fresh scan', () => {
     ...[1, 2, 3].map(wallMs => ({ wallMs })),
     { isSilent: true }
   )
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change, { maxLength: 40, size: 'max' }), changes => {
       vi.clearAllTimers()
       const { now, hear, state, watch, scanAfresh } = watchAs({ ...certifiedAdmission, untilMs: 3 } as PeerAdmission)

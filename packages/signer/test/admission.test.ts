@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import { revokedSerialsTargetPath } from '../src/metadata/admission.js'
@@ -141,7 +141,7 @@ describe('a certificate', () => {
       fc.uint8Array({ maxLength: 300 }),
       fc.json({ maxDepth: 6 }).map(text => Buffer.from(`{"signed":${text},"signatures":${text},"invitation":${text}}`))
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(mutated, garbage), bytes => {
         const verdict = verifyCurrentCertificate(trusted, bytes, nowMs)
         if (Buffer.from(bytes).equals(good)) return

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { InstarError } from '@instar/formats'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
@@ -224,7 +224,7 @@ describe('rotations and renewals, written and published in any order', () => {
   it('never lift a halt or admit a peer without a certificate, and the network can always continue', async () => {
     let published = 0
     await fc.assert(
-      fc.asyncProperty(steps, async sequence => {
+      fc.property(steps, async sequence => {
         const simulation = new Simulation()
         for (const step of sequence) {
           const before = simulation.here

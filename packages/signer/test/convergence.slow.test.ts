@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { signDocument } from '../src/authoring/document-bodies.js'
 import {
@@ -86,9 +86,9 @@ function essence(state: TrustState) {
 }
 
 describe('the trusted documents of all roles', () => {
-  it('end in the same state, in whatever order and however often documents arrive', () => {
+  it('end in the same state, in whatever order and however often documents arrive', async () => {
     expect(essence(final)).toMatchObject({ upgrades: 3, fresh: nowMs + 7.75 * dayMs })
-    fc.assert(
+    await fc.assert(
       fc.property(arbitraryDeliveryOrder(21), order => {
         expect(life).toHaveLength(21)
         expect(
@@ -104,8 +104,8 @@ describe('the trusted documents of all roles', () => {
     )
   })
 
-  it('show a fork to every peer that has both descriptors, in any order', () => {
-    fc.assert(
+  it('show a fork to every peer that has both descriptors, in any order', async () => {
+    await fc.assert(
       fc.property(arbitraryDeliveryOrder(23), order => {
         const state = applyUntilStable(
           createEmptyTrustState(net.network),
@@ -119,8 +119,8 @@ describe('the trusted documents of all roles', () => {
     )
   })
 
-  it('lose trusted versions only through a new root', () => {
-    fc.assert(
+  it('lose trusted versions only through a new root', async () => {
+    await fc.assert(
       fc.property(arbitraryDeliveryOrder(23), order => {
         let state = createEmptyTrustState(net.network)
         for (const i of order) {
@@ -151,8 +151,8 @@ describe('the trusted documents of all roles', () => {
 })
 
 describe('restoring', () => {
-  it('gives the same state again, after any number of documents', () => {
-    fc.assert(
+  it('gives the same state again, after any number of documents', async () => {
+    await fc.assert(
       fc.property(arbitraryDeliveryOrder(23), fc.nat(23), (order, cut) => {
         const state = applyDocuments(
           createEmptyTrustState(net.network),
@@ -187,8 +187,8 @@ describe('restoring', () => {
 })
 
 describe('heads (summaries of the trusted documents)', () => {
-  it('bring any peer to the same state in one exchange, after which nothing is missing', () => {
-    fc.assert(
+  it('bring any peer to the same state in one exchange, after which nothing is missing', async () => {
+    await fc.assert(
       fc.property(fc.nat(21), cut => {
         const behind = applyDocuments(createEmptyTrustState(net.network), life.slice(0, cut))
         const heads = summariseTrustHeads(behind)
@@ -239,7 +239,7 @@ describe('heads (summaries of the trusted documents)', () => {
 })
 
 describe('any bytes', () => {
-  it('get a verdict and never an exception, and change nothing without a signature', () => {
+  it('get a verdict and never an exception, and change nothing without a signature', async () => {
     const mutated = fc
       .tuple(fc.nat(20), fc.array(fc.tuple(fc.nat(4000), fc.nat(255)), { minLength: 1, maxLength: 4 }))
       .map(([which, changes]) => {
@@ -252,7 +252,7 @@ describe('any bytes', () => {
       .record({ signed: fc.jsonValue(), signatures: fc.jsonValue() })
       .map(value => Buffer.from(JSON.stringify(value)))
     const known = new Set(listDocumentsToStore(final).map(each => each.info.hash))
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(mutated, json, envelope, fc.uint8Array({ maxLength: 300 })), bytes => {
         const { state } = verifyTrustDocument(final, bytes, nowMs)
         expect(listDocumentsToStore(state).every(each => known.has(each.info.hash))).toBe(true)

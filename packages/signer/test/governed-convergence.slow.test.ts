@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import { signDocument } from '../src/authoring/document-bodies.js'
@@ -118,7 +118,7 @@ const restored = (state: TrustState) =>
   )
 
 describe('halt, admission and decisions', () => {
-  it('end in the same state, in whatever order and however often documents arrive', () => {
+  it('end in the same state, in whatever order and however often documents arrive', async () => {
     expect(life).toHaveLength(count)
     expect(essence(final)).toMatchObject({
       fresh: nowMs + 7.5 * dayMs,
@@ -131,7 +131,7 @@ describe('halt, admission and decisions', () => {
       'halt 1',
       'resume 2'
     ])
-    fc.assert(
+    await fc.assert(
       fc.property(arbitraryDeliveryOrder(count), order => {
         const state = applyUntilStable(
           createEmptyTrustState(net.network),
@@ -143,8 +143,8 @@ describe('halt, admission and decisions', () => {
     )
   })
 
-  it('report all changes as events: halts, forks, decisions and admission', () => {
-    fc.assert(
+  it('report all changes as events: halts, forks, decisions and admission', async () => {
+    await fc.assert(
       fc.property(arbitraryDeliveryOrder(count), order => {
         let state = createEmptyTrustState(net.network)
         const heard = { halted: new Set<number>(), forked: new Set<number>(), decided: new Map<number, string>() }
@@ -172,8 +172,8 @@ describe('halt, admission and decisions', () => {
     )
   })
 
-  it('are the same after a restart, after any number of documents', () => {
-    fc.assert(
+  it('are the same after a restart, after any number of documents', async () => {
+    await fc.assert(
       fc.property(arbitraryDeliveryOrder(count), fc.nat(count), (order, cut) => {
         const state = applyDocuments(
           createEmptyTrustState(net.network),

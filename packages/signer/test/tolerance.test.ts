@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { computeFaultTolerance, smallestFaultTolerantQuorum } from '../src/metadata/fault-tolerance.js'
 import { listUnresolvedForks } from '../src/index.js'
@@ -29,8 +29,8 @@ const quorum = fc
   .chain(keys => fc.record({ keys: fc.constant(keys), threshold: fc.integer({ min: 1, max: keys }) }))
 
 describe('the fault tolerance of a threshold', () => {
-  it('is the highest number of dishonest key holders who can neither get two conflicting documents signed nor block the others', () => {
-    fc.assert(
+  it('is the highest number of dishonest key holders who can neither get two conflicting documents signed nor block the others', async () => {
+    await fc.assert(
       fc.property(quorum, ({ keys, threshold }) => {
         const withstands = (dishonest: number) =>
           !canSignTwo(keys, threshold, dishonest) && keys - dishonest >= threshold

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { median, percentile } from '../../src/measurement/statistics.js'
 
@@ -13,13 +13,13 @@ test('median and percentile throw if there are no values', () => {
   expect(() => percentile([], 0.5)).toThrow(RangeError)
 })
 
-test('a percentile is one of the values, and at least the given fraction of the values is at or below it', () => {
+test('a percentile is one of the values, and at least the given fraction of the values is at or below it', async () => {
   expect(percentile([1, 2, 3, 4], 0.5)).toBe(2)
   expect(percentile([1, 2, 3, 4], 0.51)).toBe(3)
   expect(percentile([1, 2, 3, 4], 1)).toBe(4)
   const values = fc.array(fc.double({ noNaN: true }), { minLength: 1 }).map(all => Float64Array.from(all).sort())
   const share = fc.double({ min: 0.001, max: 1, noNaN: true })
-  fc.assert(
+  await fc.assert(
     fc.property(values, share, (sorted, share) => {
       const value = percentile(sorted, share)
       expect(sorted).toContain(value)

@@ -1,7 +1,8 @@
 // Values of simple types, on which two validators are likely to disagree. They need not be valid: the validators decide that.
 
 import type { ValidatorShape } from '@instar/simulator-runtime/shapes'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
+import { sampleArbitrary } from '@instar/check/sample'
 
 /** One value of each kind. A validator with `coerce`, `catch` or a default accepts values of other types than its own. */
 export const assortedValues: readonly unknown[] = ['a', 1, true, null, undefined, '', '1', 0, [], {}, new Date(0)]
@@ -84,7 +85,7 @@ function listMatchingStrings(detail: string): string[] {
   if (source === undefined) return [detail, `${detail}a`, `a${detail}`]
   try {
     const pattern = new RegExp(source, source.includes('\\p{') ? 'u' : '')
-    const texts = fc.sample(fc.stringMatching(pattern), { numRuns: 20, seed: 1 })
+    const texts = sampleArbitrary(fc.stringMatching(pattern), 20, 1)
     return [...texts, ...texts.slice(0, 5).map(each => each.toUpperCase())]
   } catch {
     // fast-check cannot generate texts for some patterns, such as lookaheads. One of the other strings may still match.

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { Contract, Method } from '@instar/simulator-runtime'
 import { inspectValidator } from '@instar/simulator-runtime/internal'
 import { areEqualValues } from '../plain-values.js'
@@ -14,6 +14,7 @@ import {
 import { createArbitraryFromSchema, UnsupportedSchemaError, type ValidatorJsonSchema } from './from-json-schema.js'
 import { toJsonSchema } from './from-shape.js'
 import { listNestedValues, type ArgumentList, type ArgumentsPredicate } from './nested-values.js'
+import { sampleArbitrary } from './sample-arbitrary.js'
 
 /** Sample calls of one method at one version, without edge cases. */
 export interface MethodCallPool {
@@ -144,7 +145,7 @@ function generateVersionCallPool(
     >
     const accepts: ArgumentsPredicate = args =>
       acceptsArguments(declared, args) && assumptions.every(holds => holds?.(args) ?? true)
-    const samples = fc.sample(arbitrary, { numRuns: poolSize, seed })
+    const samples = sampleArbitrary(arbitrary, poolSize, seed)
     const calls = samples.filter(accepts).map(args => ({ version, method, args }))
     // The author may exclude a whole method with `assume`. The report then says that the method never succeeded.
     if (calls.length === 0 && samples.some(args => acceptsArguments(declared, args))) continue

@@ -1,4 +1,5 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
+import { sampleArbitrary } from './sample-arbitrary.js'
 
 /** The accepted values of a validator, as a JSON schema (draft 2020-12). */
 export type ValidatorJsonSchema = Readonly<Record<string, unknown>>
@@ -108,7 +109,7 @@ function createStringArbitrary(schema: ValidatorJsonSchema): fc.Arbitrary<string
     try {
       const pattern = new RegExp(schema['pattern'])
       if (plainTexts.every(text => pattern.test(text))) return fc.constantFrom(...plainTexts)
-      const texts = fc.sample(fc.stringMatching(pattern), { numRuns: 200, seed: 1 })
+      const texts = sampleArbitrary(fc.stringMatching(pattern), 200, 1)
       const fitting = new Set(texts.filter(text => text.length >= least && text.length <= most))
       return fc.constantFrom(...[...fitting].slice(0, letters.length))
     } catch {

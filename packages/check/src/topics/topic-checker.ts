@@ -18,12 +18,13 @@ import {
   type MessageConverter,
   type TopicMethod
 } from '@instar/simulator-runtime/topics'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { acceptsArguments, createArgumentGenerators, type ArgumentsByMethod } from '../arguments/call-pools.js'
 import { createEdgeCaseMutator, findValidatorLimits } from '../arguments/edge-cases.js'
 import type { CallsSpecification } from '../calls-specification.js'
 import { formatValueInFull, formatValueShort } from '../plain-values.js'
 import { haveSameContractTypes } from '../versions.js'
+import { sampleArbitrary } from '../arguments/sample-arbitrary.js'
 
 /** Decides which messages a check of topics generates, and how they are converted. */
 export interface TopicCheckOptions {
@@ -140,7 +141,7 @@ async function prepareSide(
       .get(name)
       ?.map(message => [message])
   const accepts = (args: readonly unknown[]): boolean => acceptsArguments(topic, args)
-  const plain = fc.sample(arbitrary as fc.Arbitrary<readonly unknown[]>, { numRuns: count, seed }).filter(accepts)
+  const plain = sampleArbitrary(arbitrary as fc.Arbitrary<readonly unknown[]>, count, seed).filter(accepts)
   if (plain.length === 0)
     throw new TypeError(
       `No generated message fits the topic ${topicName}. Provide some with defineCalls: arguments: { ${name}: fc => fc.tuple(…) }.`

@@ -1,5 +1,5 @@
 import { type } from 'arktype'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import * as v from 'valibot'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
@@ -8,13 +8,14 @@ import { acceptsArguments, createArgumentGenerators } from '../../src/arguments/
 import { areEqualValues, formatValueDifference, formatValueShort } from '../../src/plain-values.js'
 import { createSeededRandom } from '@instar/simulator-runtime/internal'
 import { command, defineContract, query, type ArgumentsSchema } from '@instar/simulator-runtime'
+import { sampleArbitrary } from '../../src/arguments/sample-arbitrary.js'
 
 const contractOf = (input: ArgumentsSchema) => defineContract('Thing', { take: command(input, z.void()) })
 
 function made(input: ArgumentsSchema): ReadonlySet<string> {
   const arbitrary = createArgumentGenerators(contractOf(input), {}).get('take')
   if (arbitrary === undefined) throw new Error('nothing was made')
-  return new Set(fc.sample(arbitrary, { numRuns: 300, seed: 1 }).map(formatValueShort))
+  return new Set(sampleArbitrary(arbitrary, 300, 1).map(formatValueShort))
 }
 
 interface Tree {
@@ -60,7 +61,7 @@ describe('arguments from validators', () => {
     const shapes = z.tuple([z.record(z.string(), z.object({ n: z.int(), t: z.iso.datetime().nullable() }))])
     for (const input of [shapes, type([['string', { n: 'number.integer' }]]) as ArgumentsSchema]) {
       const arbitrary = createArgumentGenerators(contractOf(input), {}).get('take') as fc.Arbitrary<readonly unknown[]>
-      for (const args of fc.sample(arbitrary, { numRuns: 50, seed: 2 })) {
+      for (const args of sampleArbitrary(arbitrary, 50, 2)) {
         expect(input['~standard'].validate(args)).not.toHaveProperty('issues.0')
       }
     }
@@ -75,7 +76,7 @@ describe('arguments from validators', () => {
     ['arktype with a date', type(['Date', 'boolean']) as ArgumentsSchema, 4]
   ])('are valid without a JSON schema: %s', (_, input, count) => {
     const arbitrary = createArgumentGenerators(contractOf(input), {}).get('take') as fc.Arbitrary<readonly unknown[]>
-    const samples = fc.sample(arbitrary, { numRuns: 50, seed: 2 })
+    const samples = sampleArbitrary(arbitrary, 50, 2)
     expect(samples.filter(args => !acceptsArguments(contractOf(input).methods.take, args))).toEqual([])
     expect(made(input).size).toBe(count)
   })

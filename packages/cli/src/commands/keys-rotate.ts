@@ -66,7 +66,7 @@ async function proposeKeyRotation(init: ProposalInit, options: Options, io: Io):
     : createProposal('root', { roles: changes, decisions: [] }, init)
 }
 
-export type KeyRoleChanges = Readonly<Partial<Record<MetadataRole, RoleKeyChange>>>
+type KeyRoleChanges = Readonly<Partial<Record<MetadataRole, RoleKeyChange>>>
 
 /** Returns the keys to add and remove, and the new threshold, for each role that changes. @throws InstarError BadInput */
 async function collectRoleChanges(options: Options, trusted: TrustState, io: Io): Promise<KeyRoleChanges> {
@@ -114,7 +114,7 @@ async function readExportedKeys(path: string): Promise<readonly ExportedKey[]> {
   return lines.map(parseExportedKey)
 }
 
-export interface KeyRoleThreshold {
+interface KeyRoleThreshold {
   readonly role: MetadataRole
   readonly threshold: number
 }

@@ -231,7 +231,7 @@ function addKeysExport(keys: CliCommand): void {
     })
 }
 
-export interface KeyMaterial {
+interface KeyMaterial {
   readonly key: PublicKey
   /** The private and public key. Absent if the file contains only a public key. */
   readonly pair?: KeyPair

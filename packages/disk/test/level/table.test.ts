@@ -2,7 +2,7 @@ import { cp, mkdtemp, open, readdir, readFile, rm, stat, utimes, writeFile } fro
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { InstarError } from '@instar/formats'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Level } from 'level'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { createStateDamagedError, flushLogToTable, openDatabase } from './database.js'
@@ -80,7 +80,7 @@ describe('a state', () => {
       .constantFrom(...files.filter(name => sizes.get(name) !== 0))
       .chain(name => fc.record({ name: fc.constant(name), at: fc.nat((sizes.get(name) ?? 1) - 1), bit: fc.nat(7) }))
     await fc.assert(
-      fc.asyncProperty(place, async ({ name, at, bit }) => {
+      fc.property(place, async ({ name, at, bit }) => {
         await flip(join(copy, name), at, bit)
         try {
           expect(await answersOf(copy)).toBe(answers)

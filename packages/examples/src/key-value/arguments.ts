@@ -1,4 +1,4 @@
-import type fc from 'fast-check'
+import type * as fc from 'fast-check'
 import type { Value } from './contracts.ts'
 
 // Argument generators for `instar upgrade check`; this code is not shipped to peers. The generators produce few distinct values, so that

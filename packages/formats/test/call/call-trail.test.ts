@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { appendHopToCallTrail } from '../../src/call/call-trail.js'
 
@@ -18,8 +18,8 @@ describe('the trail of a call', () => {
     expect(appendHopToCallTrail('€'.repeat(66), 'Ring.next')).toBe('… → Ring.next')
   })
 
-  it('never has more than 180 bytes', () => {
-    fc.assert(
+  it('never has more than 180 bytes', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.string({ unit: 'binary', maxLength: 300 }), { maxLength: 20 }), steps => {
         let trail = ''
         for (const step of steps) {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { concat, fromString } from 'uint8arrays'
 import { expect, test } from 'vitest'
 import { crc32c } from '../../src/codec/crc32c.js'
@@ -64,8 +64,8 @@ test('reports missing records and a wrong order as damage', () => {
   expect(decodeJournal(concat([encoded[1]!, encoded[0]!]))).toMatchObject({ outcome: 'damaged', index: 1 })
 })
 
-test('never throws, and never returns a record that was not written', () => {
-  fc.assert(
+test('never throws, and never returns a record that was not written', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), garbage => {
       const read = decodeJournal(concat([file, garbage]))
       if (read.outcome !== 'damaged') expect(read.records).toEqual(records)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import {
   isInMaintenanceWindow,
@@ -48,13 +48,13 @@ describe('a maintenance window', () => {
     expect(isInMaintenanceWindow([{ ...night, from: '12:00', to: '12:00' }], at('2026-01-06T11:00:00Z'))).toBe(true)
   })
 
-  it('reports the first minute in which it is open as its next opening', () => {
+  it('reports the first minute in which it is open as its next opening', async () => {
     const time = fc.integer({ min: 0, max: 23 }).map(hour => `${String(hour).padStart(2, '0')}:30`)
     const zone = fc.constantFrom('UTC', 'Asia/Kathmandu', 'America/New_York', 'Pacific/Auckland')
     const window = fc.record({ days: fc.subarray([...weekdays], { minLength: 1 }), from: time, to: time, zone })
     // These dates are at least a week away from any daylight saving change.
     const moment = fc.integer({ min: at('2026-01-10T00:00:00Z'), max: at('2026-02-20T00:00:00Z') })
-    fc.assert(
+    await fc.assert(
       fc.property(window, moment, (window, nowMs) => {
         const next = nextWindowOpeningMs([window], nowMs)
         if (next === undefined) throw new Error('a window with a day opens once a week')

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { InstarError } from '../../src/errors.js'
 import { encodeTicket, parseTicket } from '../../src/ticket/ticket.js'
@@ -11,8 +11,8 @@ describe('a ticket', () => {
     expect(parseTicket(` ${encodeTicket({ network, addresses })}\n`)).toEqual({ network, addresses })
   })
 
-  it('is refused with BadTicket for any other text', () => {
-    fc.assert(
+  it('is refused with BadTicket for any other text', async () => {
+    await fc.assert(
       fc.property(
         fc.oneof(
           fc.string(),

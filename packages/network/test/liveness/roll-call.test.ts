@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { decodeRollCall, encodeRollCall } from '../../src/liveness/roll-call-streams.js'
 import { RollCall, routineRollCallIntervalMs, type RollCallMessage } from '../../src/liveness/roll-call.js'
@@ -67,11 +67,11 @@ function createNetwork(size: number, links: readonly Link[]) {
   return { peers, at, link, probe, pass, takeSent }
 }
 
-test('within two minutes, each peer knows exactly which members it can no longer reach, and then all are quiet', () => {
+test('within two minutes, each peer knows exactly which members it can no longer reach, and then all are quiet', async () => {
   const size = 14
   const index = fc.nat(size - 1)
   const probeSeconds = fc.array(fc.nat(42), { minLength: size, maxLength: size })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(index, index)), fc.uniqueArray(index), probeSeconds, (links, dead, seconds) => {
       const { peers, at, probe, pass, takeSent } = createNetwork(size, [...chain(size), ...links])
       for (const each of dead) at(each).isUp = false
@@ -116,13 +116,13 @@ test('a peer that connects at any moment of a roll call neither keeps a dead mem
   }
 })
 
-test('a lying member can make no other member silent, and causes at most three roll calls a minute', () => {
+test('a lying member can make no other member silent, and causes at most three roll calls a minute', async () => {
   const message = fc.record({
     asks: fc.boolean(),
     present: fc.subarray([0, 1, 2, 3, 4, 5, 99].map(idOf)),
     ageMs: fc.option(fc.nat(60_000), { nil: undefined })
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(fc.nat(5), message), { minLength: 1, maxLength: 40, size: 'max' }), lies => {
       const { peers, at, pass } = createNetwork(7, [...chain(6), [0, 6]])
       at(6).isUp = false

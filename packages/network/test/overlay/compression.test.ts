@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { deflateRawSync } from 'node:zlib'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import {
   compress,
@@ -11,8 +11,8 @@ import {
 
 const bytesMax = 10_000
 
-test('a message arrives unchanged and never grows, however long or repetitive it is', () => {
-  fc.assert(
+test('a message arrives unchanged and never grows, however long or repetitive it is', async () => {
+  await fc.assert(
     fc.property(fc.json(), fc.nat(300), (text, times) => {
       const plain = Buffer.from(text.repeat(times))
       const packed = compress(plain, bytesMax)
@@ -36,8 +36,8 @@ test.each([
   expect(decompress(bytes, bytesMax)).toBe(bytes)
 })
 
-test('the frames of a stream arrive unchanged, however long or repetitive they are', () => {
-  fc.assert(
+test('the frames of a stream arrive unchanged, however long or repetitive they are', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.tuple(fc.json(), fc.nat(3000))), frames => {
       const [encode, decode] = [createGossipFrameEncoder(), createGossipFrameDecoder(Infinity)]
       return frames

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { decodeMessageContainer, encodeMessageContainer } from '../../src/overlay/container.js'
 
 const parts = [Uint8Array.of(1, 2, 3), new Uint8Array(), Uint8Array.of(9)]
@@ -24,9 +24,9 @@ test('rejects a container that is cut off, too long, or gives wrong lengths', ()
   }
 })
 
-test('never throws, whatever the bytes are', () => {
-  fc.assert(fc.property(fc.uint8Array({ maxLength: 300 }), garbage => void decodeMessageContainer(garbage)))
-  fc.assert(
+test('never throws, whatever the bytes are', async () => {
+  await fc.assert(fc.property(fc.uint8Array({ maxLength: 300 }), garbage => void decodeMessageContainer(garbage)))
+  await fc.assert(
     fc.property(fc.nat(bytes.length - 1), fc.nat(255), (at, byte) => {
       const flipped = Uint8Array.from(bytes)
       flipped[at] = byte

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import {
   HandshakeLimiter,
@@ -42,7 +42,7 @@ describe('a connection flood', () => {
     for (const { id } of neighbours) expect(gone).not.toContainEqual([id, 'TooManyConnections'])
   })
 
-  test('leaves no more connections than the limits allow, and closes none unnecessarily', () => {
+  test('leaves no more connections than the limits allow, and closes none unnecessarily', async () => {
     const each = fc.record({
       peer: fc.constantFrom('a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'),
       machine: fc.constantFrom('x', 'y', 'z'),
@@ -50,7 +50,7 @@ describe('a connection flood', () => {
       openedAtMs: fc.nat(1000),
       neighbour: fc.boolean()
     })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(each, { maxLength: 40 }), made => {
         const all = made.map((more, i) => ({ ...more, id: String(i) }))
         const gone = selectConnectionsToClose(all, limits)

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { generateKeyPair } from '@libp2p/crypto/keys'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, expect, test, vi } from 'vitest'
 import { sealAnnouncement } from '../../src/overlay/announcement-envelope.js'
 import { syncLimits } from '../../src/overlay/limits.js'
@@ -35,7 +35,7 @@ test('cached digests equal fresh ones after any changes', async () => {
   const changes = fc.constantFrom('announce', 'announce', 'silence', 'revive', 'forget', 'own')
   let seq = 0
   await fc.assert(
-    fc.asyncProperty(fc.constantFrom(...keys), changes, async (key, change) => {
+    fc.property(fc.constantFrom(...keys), changes, async (key, change) => {
       const peer = key.publicKey.toString()
       const statement = { ...createAnnouncementContent(1), format: 1 as const, network, peer, epoch: 1, seq: ++seq }
       if (change === 'announce') await announcements.submit(await sealAnnouncement(statement, key), 'operator')

@@ -3,7 +3,7 @@ import { basename, join } from 'node:path'
 import { InstarError, sha256Hex } from '@instar/formats'
 import { createTemporaryFolder } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { propertyRuns } from '../../../../test/property-budget.js'
 import { Journal } from '../../src/storage/journal.js'
@@ -96,7 +96,7 @@ test('a changed bit in any file is reported with the name of the file, or has no
     .constantFrom(...names)
     .chain(name => fc.record({ name: fc.constant(name), at: fc.nat(files.get(name)! - 1), bit: fc.nat(7) }))
   await fc.assert(
-    fc.asyncProperty(place, async ({ name, at, bit }) => {
+    fc.property(place, async ({ name, at, bit }) => {
       await freshCopy()
       await flip(join(copy, name), at, bit)
       try {

@@ -15,7 +15,7 @@ import { restoreTrustState, trustFreshUntilMs } from '@instar/signer/internal'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../../test/property-budget.js'
 import { createDescriptor, makeNetwork, type TestNetwork } from '../../../network/test/authors.js'
@@ -284,7 +284,7 @@ describe('a damaged offline file', () => {
     const other = await createStoppedPeer(net.network)
     await withStoppedPeer(other, peer =>
       fc.assert(
-        fc.asyncProperty(fc.nat(bytes.byteLength - 1), fc.constantFrom(1, 512), async (length, unit) => {
+        fc.property(fc.nat(bytes.byteLength - 1), fc.constantFrom(1, 512), async (length, unit) => {
           const cut = await fileWith(bytes.subarray(0, length - (length % unit)))
           await expect(importAt(peer, cut)).rejects.toMatchObject({ code: 'OfflineFileInvalid' })
         }),

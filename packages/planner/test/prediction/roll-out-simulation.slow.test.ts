@@ -1,6 +1,6 @@
 import { computeRollOutPosition, toLocalTime, type SimpleStrategy, type Strategy } from '@instar/formats'
 import { factsOf, go, rolling as inTurn, wait, type ScheduleFunction } from '@instar/scheduler'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
 import { propertyRuns } from '../../../../test/property-budget.js'
 import type { RollOutSimulationInit } from '../../src/prediction/planned-peer.js'
@@ -83,7 +83,7 @@ function withoutWords({ waves, durationMs, approvals, warnings }: RollOutPlan) {
 
 test.each(exact)('%j has the same waves as if each peer ran the schedule in each round', async strategy => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.integer({ min: 1, max: 50 }),
       fc.noShrink(fc.nat()),
       fc.array(fc.nat(50)),

@@ -2,7 +2,7 @@
 // rules. The model plays the driver and the processes. It judges only by the effects, and keeps its own account of each migration.
 // The core's side of a reboot has its own search in packages/core/test/first-start.test.ts.
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { assert, expect, it } from 'vitest'
 import { propertyRuns } from '../../../../test/property-budget.js'
 import * as ask from '../../src/supervisor/queries.js'
@@ -264,8 +264,8 @@ function play(story: Story, rules: typeof ask): void {
   boot.settle()
 }
 
-it('no order of events repeats a migration, or lets half-migrated data commit (R25)', () => {
-  fc.assert(
+it('no order of events repeats a migration, or lets half-migrated data commit (R25)', async () => {
+  await fc.assert(
     fc.property(stories, each => play(each, ask)),
     { numRuns: propertyRuns(2000) }
   )
@@ -278,7 +278,8 @@ it.for<[Partial<typeof ask>, string]>([
     'a backup copies data that is being changed'
   ],
   [{ decideRestartScope: () => 'outdated' }, 'a restart interrupts a first start']
-])('the search finds a planted mistake: $1', ([mistake, breach]) => {
+])('the search finds a planted mistake: $1', async ([mistake, breach]) => {
   const property = fc.property(stories, each => play(each, { ...ask, ...mistake }))
-  expect(fc.check(property, { numRuns: 2000, endOnFailure: true }).errorInstance).toHaveProperty('message', breach)
+  const search = fc.assert(property, { numRuns: 2000, endOnFailure: true })
+  await expect(search).rejects.toHaveProperty('cause.message', breach)
 })

@@ -148,7 +148,7 @@ const knownErrors: ReadonlyArray<readonly [RegExp, string]> = [
   [/ECONNREFUSED/, 'refused'],
   [/ENETUNREACH|EHOSTUNREACH|EADDRNOTAVAIL/, 'no route'],
   [/ENOTFOUND|EAI_AGAIN/, 'its name does not resolve'],
-  [/UnexpectedPeer|identity key|dial self/, 'another identity'],
+  [/UnexpectedPeer|identity key|expected remote peer|dial self/, 'another identity'],
   [/NO_RESERVATION|CONNECTION_FAILED/, 'the peer is not connected to it'],
   [/RESOURCE_LIMIT_EXCEEDED/, 'it is full'],
   [/DialDenied/, 'banned by this peer'],

@@ -1,5 +1,5 @@
 import { CallError } from '@instar/formats'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { decodeCallError, encodeCallError } from '../../src/call/call-error-codec.js'
 
@@ -19,8 +19,8 @@ describe('a call error on the wire', () => {
     expect(back).toMatchObject({ code: 'NotYet', detail: error.detail })
   })
 
-  it('becomes a failure with an unknown outcome if it is malformed', () => {
-    fc.assert(
+  it('becomes a failure with an unknown outcome if it is malformed', async () => {
+    await fc.assert(
       fc.property(
         fc.oneof(
           fc.uint8Array(),

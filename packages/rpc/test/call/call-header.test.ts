@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { decodeCallHeader, encodeCallHeader, type CallHeader } from '../../src/call/call-header.js'
 
@@ -41,16 +41,16 @@ const header: fc.Arbitrary<CallHeader> = fc
   }))
 
 describe('the header of a call', () => {
-  it('is unchanged after encoding and decoding', () => {
-    fc.assert(
+  it('is unchanged after encoding and decoding', async () => {
+    await fc.assert(
       fc.property(header, each => {
         expect(decodeCallHeader(encodeCallHeader(each), true)).toEqual({ verdict: 'accept', value: each })
       })
     )
   })
 
-  it('is rejected without an exception if bytes are missing or left over', () => {
-    fc.assert(
+  it('is rejected without an exception if bytes are missing or left over', async () => {
+    await fc.assert(
       fc.property(header, fc.nat(), (each, place) => {
         const bytes = encodeCallHeader(each)
         expect(decodeCallHeader(bytes.subarray(0, place % bytes.length), true).verdict).toBe('reject')
@@ -82,7 +82,7 @@ describe('the header of a call', () => {
     expect([1, 2].map(() => decodeCallHeader(bytes, false).verdict)).toEqual(['reject', 'reject'])
   })
 
-  it('never throws, whatever the bytes are', () => {
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), bytes => void decodeCallHeader(bytes, true)))
+  it('never throws, whatever the bytes are', async () => {
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), bytes => void decodeCallHeader(bytes, true)))
   })
 })

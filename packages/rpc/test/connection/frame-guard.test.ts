@@ -1,7 +1,7 @@
 import { noise } from '@libp2p/noise'
 import type { MessageStream, Stream, StreamMuxer, StreamMuxerFactory } from '@libp2p/interface'
 import { tcp } from '@libp2p/tcp'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { createLibp2p } from 'libp2p'
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { createConnectionModules } from '../../src/connection/connection-modules.js'
@@ -126,8 +126,8 @@ describe('the inspector of frames', () => {
     frameHead(data, 0, 3, yamuxLimits.windowBytesMax)
   ])
 
-  test('accepts valid frames, wherever the stream is split', () => {
-    fc.assert(
+  test('accepts valid frames, wherever the stream is split', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.nat(honest.length), { maxLength: 8 }), cuts => {
         const inspect = createFrameInspector(() => 0)
         const at = [0, ...cuts.sort((a, b) => a - b), honest.length]

@@ -1,5 +1,5 @@
 import type { MessageStream } from '@libp2p/interface'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createPacketDecoder, installPacketDecoder } from '../../src/connection/packets.js'
 
@@ -15,9 +15,9 @@ function cutAt(bytes: Uint8Array, places: readonly number[]): Uint8Array[] {
 
 const hex = (packets: readonly Uint8Array[]): string[] => packets.map(packet => Buffer.from(packet).toString('hex'))
 
-test('returns all packets except empty ones, wherever the stream is split', () => {
+test('returns all packets except empty ones, wherever the stream is split', async () => {
   const packets = fc.array(fc.uint8Array({ maxLength: 300 }), { maxLength: 8 })
-  fc.assert(
+  await fc.assert(
     fc.property(packets, fc.array(fc.nat(3000), { maxLength: 12 }), fc.boolean(), (sent, places, inLists) => {
       const decode = createPacketDecoder()
       const pieces = cutAt(encode(sent), places)

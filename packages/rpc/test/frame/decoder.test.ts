@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { FrameDecoder, frameHeadBytes, frameKind, type RpcFrame } from '../../src/frame/frame.js'
 import { encodeFrame } from './encode-frame.js'
@@ -26,8 +26,8 @@ const frame = fc.record({
 })
 
 describe('the frame decoder', () => {
-  it('returns all frames, wherever the stream is split', () => {
-    fc.assert(
+  it('returns all frames, wherever the stream is split', async () => {
+    await fc.assert(
       fc.property(fc.array(frame, { maxLength: 8 }), fc.array(fc.nat()), (frames, places) => {
         const bytes = Buffer.concat(frames.map(({ kind, id, payload }) => encodeFrame(kind, id, payload)))
         expect(decodeAll(cut(bytes, places))).toEqual({ frames, fault: undefined, buffered: 0 })
@@ -43,8 +43,8 @@ describe('the frame decoder', () => {
     expect(frames).toEqual([{ kind: frameKind.reply, id: 7, payload: new Uint8Array(Buffer.from('answer')) }])
   })
 
-  it('never throws, and never buffers more bytes than it received', () => {
-    fc.assert(
+  it('never throws, and never buffers more bytes than it received', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 64 }), { maxLength: 20 }), chunks => {
         const { fault, buffered } = decodeAll(chunks)
         const sent = chunks.reduce((sum, chunk) => sum + chunk.length, 0)

@@ -1,5 +1,5 @@
 import type { Phase, RemotePeerAttributes } from '@instar/formats'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { rolling } from '../../src/index.js'
 import { localPeer, otherPeer, runSchedule } from '../facts.js'
@@ -51,9 +51,9 @@ it('counts only members of its group', () => {
   expect(runSchedule(grouped, me, [otherPeer('a', 'transforming', { groups: ['east'] })]).decision).toBe('wait')
 })
 
-it('keeps its limit and never stands still, if all know the same announcements', () => {
+it('keeps its limit and never stands still, if all know the same announcements', async () => {
   const phase = fc.constantFrom<Phase>('introduced', 'waiting', 'transforming', 'trial', 'committed')
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(phase, { minLength: 1, maxLength: 12 }),
       fc.integer({ min: 1, max: 4 }),

@@ -55,6 +55,6 @@ function toKeyPair(privateKey: KeyObject): KeyPair {
   return Object.freeze({
     key,
     sign: async (bytes: Uint8Array) => new Uint8Array(sign(hashAlgorithmOf(key.scheme), bytes, privateKey)),
-    exportPrivate: () => privateKey.export({ format: 'pem', type: 'pkcs8' }) as string
+    exportPrivate: () => privateKey.export({ format: 'pem', type: 'pkcs8' })
   })
 }

@@ -120,7 +120,7 @@ describe('a threshold', () => {
     ['hybrid', '3059301306072a8648ce3d020106082a8648ce3d030107034200']
   ] as const)('rejects one ECDSA key in a second encoding, with a %s point', async (encoding, prefix) => {
     const pair = createKeyPair('ecdsa-sha2-nistp256')
-    const point = ECDH.convertKey(pointOf(pair.key.public), 'prime256v1', 'hex', 'hex', encoding) as string
+    const point = ECDH.convertKey(pointOf(pair.key.public), 'prime256v1', 'hex', 'hex', encoding)
     const lines = Buffer.from(prefix + point, 'hex')
       .toString('base64')
       .replace(/^(.{64})/, '$1\n')

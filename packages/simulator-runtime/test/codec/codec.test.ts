@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { decodeValue, encodeValue, InvalidInput } from '../../src/codec/codec.js'
 
@@ -17,8 +17,8 @@ const plain = fc.anything({
 })
 
 describe('the codec of values', () => {
-  it('encodes and decodes every plain value', () => {
-    fc.assert(
+  it('encodes and decodes every plain value', async () => {
+    await fc.assert(
       fc.property(plain, value => {
         expect(decodeValue(encodeValue(value))).toEqual(value)
       })
@@ -35,7 +35,7 @@ describe('the codec of values', () => {
     }
   })
 
-  it('throws only InvalidInput, whatever the bytes are', () => {
+  it('throws only InvalidInput, whatever the bytes are', async () => {
     const bytes = fc.oneof(
       fc.uint8Array({ maxLength: 200 }),
       // These are valid values with one changed byte.
@@ -45,7 +45,7 @@ describe('the codec of values', () => {
         return encoded
       })
     )
-    fc.assert(
+    await fc.assert(
       fc.property(bytes, given => {
         try {
           decodeValue(given)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { decodeOrderedKey, encodeOrderedKey, formatKeyBytes } from '../../src/collections/ordered-key.js'
 import { decodeStoredValue, encodeStoredValue } from '../../src/collections/stored-value.js'
@@ -11,25 +11,25 @@ const bigint = fc.oneof(fc.bigInt(), fc.bigInt(-300n, 300n))
 const date = fc.date({ noInvalidDate: true })
 
 describe('ordered keys', () => {
-  function assertOrder<T>(values: fc.Arbitrary<T>, expected: (a: T, b: T) => number): void {
-    fc.assert(
+  async function assertOrder<T>(values: fc.Arbitrary<T>, expected: (a: T, b: T) => number): Promise<void> {
+    await fc.assert(
       fc.property(values, values, (a, b) => compare(encodeOrderedKey(a), encodeOrderedKey(b)) === expected(a, b)),
       { numRuns: 1000 }
     )
   }
 
-  it('sort numbers, bigints, dates and bytes by their values', () => {
-    assertOrder(number, compare)
-    assertOrder(bigint, compare)
-    assertOrder(date, compare)
-    assertOrder(fc.uint8Array({ maxLength: 3 }), (a, b) => Buffer.compare(a, b))
+  it('sort numbers, bigints, dates and bytes by their values', async () => {
+    await assertOrder(number, compare)
+    await assertOrder(bigint, compare)
+    await assertOrder(date, compare)
+    await assertOrder(fc.uint8Array({ maxLength: 3 }), (a, b) => Buffer.compare(a, b))
   })
 
-  it('sort tuples part by part, with text in the order of its code points', () => {
-    assertOrder(fc.tuple(text, number), (a, b) => compareText(a[0], b[0]) || compare(a[1], b[1]))
+  it('sort tuples part by part, with text in the order of its code points', async () => {
+    await assertOrder(fc.tuple(text, number), (a, b) => compareText(a[0], b[0]) || compare(a[1], b[1]))
   })
 
-  it('decode to their values', () => {
+  it('decode to their values', async () => {
     const part = fc.oneof(
       text,
       number.filter(each => each !== 0),
@@ -39,7 +39,7 @@ describe('ordered keys', () => {
       fc.boolean(),
       fc.constant(null)
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(part), key => {
         expect(decodeOrderedKey(encodeOrderedKey(key))).toEqual(key)
       })
@@ -56,7 +56,7 @@ describe('ordered keys', () => {
 })
 
 describe('stored values', () => {
-  it('decode to their values, also if they look like tags', () => {
+  it('decode to their values, also if they look like tags', async () => {
     const key = fc.constantFrom('a', '__proto__', '$instar.date', '$instar.object', '$instar.other')
     const { value } = fc.letrec(tie => ({
       value: fc.oneof(
@@ -72,7 +72,7 @@ describe('stored values', () => {
         fc.dictionary(key, tie('value'), { maxKeys: 2, noNullPrototype: true })
       )
     }))
-    fc.assert(
+    await fc.assert(
       fc.property(value, each => {
         expect(decodeStoredValue(encodeStoredValue(each))).toEqual(each)
       }),

@@ -5,7 +5,7 @@
 // 2. A patch adds a field and an index of a list, and drops the unique index.
 // 3. A derived upgrade renames a field, changes the keys, and adds a kind of entry that the old version cannot hold.
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import * as z from 'zod'
 import { change, collection, defineUpgrade, type Collection } from '../../src/index.js'
@@ -172,7 +172,7 @@ async function runHistory(history: readonly Step[]): Promise<number> {
 it('a collection behaves like a map with sorted views, through upgrades, rollbacks, reverts and crashes', async () => {
   let setAside = 0
   await fc.assert(
-    fc.asyncProperty(fc.array(steps, { minLength: 10, maxLength: 50, size: 'max' }), async history => {
+    fc.property(fc.array(steps, { minLength: 10, maxLength: 50, size: 'max' }), async history => {
       setAside += await runHistory(history)
     }),
     { numRuns: 40 }

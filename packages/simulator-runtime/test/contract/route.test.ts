@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import * as z from 'zod'
 import { get, json, put } from '../../src/contract/route.js'
@@ -8,14 +8,14 @@ import {
   routeArgumentToHttpRequest
 } from '../../src/contract/route-url.js'
 
-test('an argument is unchanged after conversion to an HTTP request and back', () => {
+test('an argument is unchanged after conversion to an HTTP request and back', async () => {
   const { http } = put('/notes/{id}.json', json(), json())
   const word = fc.string({
     unit: fc.constantFrom('a', '/', '?', '#', '%', '&', '=', '+', ' ', '.', '$', 'ü', '😀'),
     minLength: 1
   })
   const query = fc.record({ one: word, many: fc.array(word, { minLength: 2 }) })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.record({ id: word, query, body: word }), argument => {
       const { url, body = '' } = routeArgumentToHttpRequest(http, argument)
       expect(httpRequestToRouteArgument(buildRoutePathPattern(http.path), url, JSON.parse(body))).toEqual(argument)

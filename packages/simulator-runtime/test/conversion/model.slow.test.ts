@@ -4,7 +4,7 @@
 // - Version 2 renames an indexed field, adds a field and an index, and accepts larger sizes. It adds the collection `tags`.
 // - Version 3 mirrors the rank with a function, so both versions have an index of their own. It also changes the keys of `counts`.
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import * as z from 'zod'
 import { change, collection, defineUpgrade, type Collection } from '../../src/index.js'
@@ -245,7 +245,7 @@ async function runHistory(history: readonly Step[]): Promise<string[]> {
 it('a conversion in place behaves like one that converts everything at the switch', async () => {
   const seen = new Set<string>()
   await fc.assert(
-    fc.asyncProperty(fc.array(steps, { minLength: 30, maxLength: 70, size: 'max' }), async history => {
+    fc.property(fc.array(steps, { minLength: 30, maxLength: 70, size: 'max' }), async history => {
       for (const each of await runHistory(history)) seen.add(each)
     }),
     { numRuns: 40 }

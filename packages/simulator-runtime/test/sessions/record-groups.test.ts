@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { WriteLayer } from '../../src/state/write-layer.js'
 import { packSessionRecords, SessionRecordGrouper, unpackSessionRecords } from '../../src/sessions/session-records.js'
@@ -7,8 +7,8 @@ const session = 'ab'.repeat(16)
 const entriesOf = (layer: WriteLayer) =>
   [...layer.entries].flatMap(([key, value]) => (value === null ? [] : [{ key, value }]))
 
-test('every record is readable after a restart until it is deleted, and no entry is left at the end', () => {
-  fc.assert(
+test('every record is readable after a restart until it is deleted, and no entry is left at the end', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.array(fc.nat(9000))), batches => {
       const disk = new WriteLayer()
       const writer = new SessionRecordGrouper(session)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Level } from 'level'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -117,7 +117,7 @@ const inPlace = (target: Anything, at: string[]): Anything =>
 describe('a state view', () => {
   it('gives the same results as a database for every operation, over overlays, uncommitted commands and half-written batches', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(operation, { maxLength: 40 }), async operations => {
+      fc.property(fc.array(operation, { maxLength: 40 }), async operations => {
         const name = `r${++round}`
         const truth = oracle.sublevel(name, { valueEncoding: 'json' }) as unknown as Anything
         const store = new StateStore(db, { sync: false, onBroken: () => undefined })
@@ -154,7 +154,7 @@ describe('a state view', () => {
 
   it('gives the same results as a database while a state is being built', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(operation, { maxLength: 40 }), async operations => {
+      fc.property(fc.array(operation, { maxLength: 40 }), async operations => {
         const name = `b${++round}`
         const truth = oracle.sublevel(name, { valueEncoding: 'json' }) as unknown as Anything
         const access = new NewStateAccessForTransform(db, () => undefined)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isKeyInRange } from '../../src/state/write-layer.js'
 import { type KeysAndRangesRead, QueryReadIndex } from '../../src/watch/read-index.js'
@@ -11,9 +11,9 @@ const reads = fc.record({
 })
 
 describe('the index of reads', () => {
-  it('finds the same readers as a search of all runs', () => {
+  it('finds the same readers as a search of all runs', async () => {
     const step = fc.tuple(fc.nat(40), fc.option(reads, { freq: 3 }), key)
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { minLength: 100, maxLength: 200 }), steps => {
         const index = new QueryReadIndex(Infinity)
         const all = new Map<number, KeysAndRangesRead | null>()

@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { connect, createSecureServer } from 'node:http2'
+import { connect, createSecureServer, type ServerHttp2Stream } from 'node:http2'
 import type { AddressInfo } from 'node:net'
 import type { EchoFunction } from '../../measurement/generate-load.js'
 import { createSelfSignedCertificate } from './self-signed.js'
@@ -12,7 +12,7 @@ const hostName = 'localhost'
 export async function serveHttp2(): Promise<RpcBenchTarget> {
   const { certificate, privateKey } = createSelfSignedCertificate({ hostName })
   const server = createSecureServer({ cert: certificate, key: privateKey })
-  server.on('stream', stream => {
+  server.on('stream', (stream: ServerHttp2Stream) => {
     const chunks: Buffer[] = []
     stream.on('data', (chunk: Buffer) => chunks.push(chunk))
     stream.on('end', () => {

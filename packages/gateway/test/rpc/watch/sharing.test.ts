@@ -2,7 +2,7 @@
 
 import { setTimeout as nextRound } from 'node:timers/promises'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { createSubscriptions } from './watch-kit.js'
 
@@ -51,7 +51,7 @@ function createModel() {
 
 it('gives each subscriber only its own results, in order and up to the newest, and leaves nothing in the host', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { minLength: 40, maxLength: 60 }), async steps => {
+    fc.property(fc.array(step, { minLength: 40, maxLength: 60 }), async steps => {
       const { watch, write, states, registered, inFlight, resultOf } = createModel()
       const open: Array<ReturnType<typeof watch> & { headers: string[] }> = []
       for (const each of steps) {

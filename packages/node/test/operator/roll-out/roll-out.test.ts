@@ -7,7 +7,7 @@ import {
   type Announcement,
   type Phase
 } from '@instar/formats'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { certifiedAdmission, createAnnouncement, strangerAdmission } from '../../../../core/test/claims.js'
 import { createVersionLog } from '../../../../formats/test/descriptors.js'
@@ -107,7 +107,7 @@ const variants: Variant[] = [
   { entry: { admission: strangerAdmission } }
 ]
 
-test('cohorts give the same views as members that are judged one by one', () => {
+test('cohorts give the same views as members that are judged one by one', async () => {
   const view = (knowledge: ReturnType<typeof know>) => {
     const { peers, ...counts } = summariseKnownPeers(knowledge.state, now, contacts, new Set())
     return [
@@ -123,7 +123,7 @@ test('cohorts give the same views as members that are judged one by one', () => 
     fc.constant('waiting'),
     fc.constantFrom('trial', 'committed')
   )
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(phase, fc.constantFrom(...variants)), { maxLength: 40, size: 'max' }), members => {
       // No view above shows the release of Instar, but it separates cohorts.
       const apart = members.map(

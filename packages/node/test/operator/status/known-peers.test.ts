@@ -1,6 +1,6 @@
 import { createPeerState, type PeerState } from '@instar/core'
 import { type Announcement, defaultPolicy, defaultTiming, omitUndefined } from '@instar/formats'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createAnnouncementContent } from '../../../../network/test/peers.js'
 import { buildPeerListPage, summariseKnownPeers } from '../../../src/operator/status/known-peers.js'
@@ -141,10 +141,10 @@ test('shows a past failure of a version that is still pending here, so that `ins
   expect(versionsShown()).toEqual([{ version: 2, phase: 'superseded' }])
 })
 
-test('the kept names follow each change of the roster', () => {
+test('the kept names follow each change of the roster', async () => {
   const change = fc.tuple(fc.constantFrom('a', 'b', 'c'), fc.constantFrom('ann', 'ben', undefined, null), fc.boolean())
   const details = { nameOf: () => undefined }
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change), changes => {
       const [state, names] = [stateOf(), new PeerDisplayNames()]
       for (const [peer, name, isStranger] of changes) {
