@@ -13,7 +13,7 @@ updates:
       libp2p:
         patterns: [libp2p, '@libp2p/*', '@chainsafe/*', '@multiformats/*']
       node:
-        patterns: ['node-linux-*', 'node-*darwin-*', '@types/node']
+        patterns: ['node-linux-*', '@types/node']
       tools:
         dependency-type: development
   - package-ecosystem: github-actions

@@ -99,7 +99,7 @@ const commonOptions = {
   external: [...native, ...unused],
   bundle: true,
   platform: 'node',
-  target: 'node22',
+  target: 'node26',
   // Without comments and spaces, the source takes less memory. Names stay, so that stack traces remain readable.
   legalComments: 'none',
   minifyWhitespace: true,

@@ -1,19 +1,16 @@
 // Prepares a clone: installs the dependencies if node_modules differs from the lockfile, and builds if a source has
-// changed. It runs before anything is installed, so it needs only the Node of the machine (20 or newer). After the
-// installation, it uses the Node that the lockfile pins (node_modules/.bin/node, from an optional dependency).
+// changed. It runs before anything is installed, so it starts on the Node of the machine. On Linux, it then builds with
+// the Node that the lockfile pins (node_modules/.bin/node), which also goes into a server's archive.
 //
 //   node scripts/setup.mjs [--quiet]
 
 import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, unlinkSync, writeFileSync } from 'node:fs'
-import { release } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
-const NODE_MIN = [22, 22, 2]
-/** The oldest system for the pinned Node is macOS 13.5, whose kernel has this version. It also has `readlink -f`, for bin/instar. */
-const DARWIN_MIN = '22.6'
+const NODE_MAJOR_MIN = 26
 const LOCK_WAIT_MS = 10 * 60_000
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)))
@@ -21,10 +18,9 @@ const quiet = process.argv.includes('--quiet')
 const pinnedNode = join(root, 'node_modules', '.bin', 'node')
 const stampFile = join(root, 'node_modules', '.cache', 'instar', 'build.txt')
 const lockFile = join(root, '.setup.lock')
-const hasPinnedNode = ['linux', 'darwin'].includes(process.platform) && ['x64', 'arm64'].includes(process.arch)
+const hasPinnedNode = process.platform === 'linux' && ['x64', 'arm64'].includes(process.arch)
 
 assertUsableSystem()
-assertUsableNode()
 if (!isInstalled() || !isBuilt()) {
   takeLock()
   if (!isInstalled()) install()
@@ -36,19 +32,8 @@ function assertUsableSystem() {
     fail(
       'Instar does not run on Windows itself: clone it inside WSL 2 (https://learn.microsoft.com/windows/wsl/install).'
     )
-  if (process.platform === 'darwin' && release().localeCompare(DARWIN_MIN, 'en', { numeric: true }) < 0)
-    fail('Instar needs macOS 13.5 or newer: update this Mac.')
-}
-
-function assertUsableNode() {
-  const have = process.versions.node.split('.').map(Number)
-  const [major = 0, minor = 0, patch = 0] = NODE_MIN.map((need, i) => (have[i] ?? 0) - need)
-  if (!hasPinnedNode && (major || minor || patch) < 0) {
-    fail(
-      `Instar needs Node.js ${NODE_MIN.join('.')} or newer on ${process.platform}-${process.arch}; this is ${process.versions.node}.`
-    )
-  }
-  if ((have[0] ?? 0) < 20) fail(`Setting up Instar needs Node.js 20 or newer; this is ${process.versions.node}.`)
+  if (parseInt(process.versions.node) < NODE_MAJOR_MIN)
+    fail(`Instar needs Node.js ${NODE_MAJOR_MIN} or newer; this is ${process.versions.node}.`)
 }
 
 /** Whether node_modules matches package-lock.json. */
@@ -78,9 +63,6 @@ function install() {
   const fresh = !existsSync(join(root, 'node_modules', '.package-lock.json'))
   say(`installing the dependencies (npm ${fresh ? 'ci' : 'install'})`)
   run(fresh ? ['npm', 'ci', '--loglevel=error'] : ['npm', 'install', '--no-save', '--loglevel=error'], pathWithoutBin())
-  // npm 10, which comes with Node 20, deletes the link to the pinned Node when it discards the Node packages of other platforms.
-  if (hasPinnedNode && !existsSync(pinnedNode))
-    run(['npm', 'rebuild', '--ignore-scripts', '--loglevel=error'], pathWithoutBin())
   if (!isInstalled()) fail('npm has succeeded, but node_modules does not match package-lock.json.')
 }
 

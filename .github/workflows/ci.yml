@@ -18,8 +18,8 @@ jobs:
     # The script stops itself after 85 minutes, and then prints its report.
     timeout-minutes: 90
     container:
-      # The script installs Debian packages as root. Node 20 is the oldest version that can set up a clone.
-      image: node:20-bookworm
+      # The script installs Debian packages as root.
+      image: node:26-bookworm
       # Tests create network namespaces and mounts, and need an init process that reaps orphans.
       options: --privileged --init
     steps:
@@ -44,7 +44,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
           package-manager-cache: false
       - run: npm run demo
       - run: npm test

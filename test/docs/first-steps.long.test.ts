@@ -1,11 +1,11 @@
 // These tests follow a new user's first steps in an empty folder, using a real shell and the machine's Node and npm. npm installs
 // third-party packages from its cache or registry. The `@instar/…` scope points to a local server, which must receive no requests.
 import { readFile, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { reserveFreePort } from '../fixtures/free-port.js'
 import { extractShownCommands, type Terminal } from '../fixtures/terminal.js'
-import { findNode20Command, openTerminal, repositoryRoot } from './first-steps.js'
+import { node20Command, openTerminal, repositoryRoot } from './first-steps.js'
 
 const timeout = 900_000
 const renameTitle = 'sed -i s/title/summary/ src/app.ts src/app.test.ts'
@@ -15,10 +15,8 @@ test('the packed command installs alone, and the steps that `upgrade new` prints
   await terminal.run('npm --prefix "$CLONE" run pack cli')
   await terminal.run('npm install --global --prefix "$PWD/tools" ./instar-cli-*.tgz')
   await terminal.run('test -s tools/lib/node_modules/@instar/cli/node_modules/@instar/dashboard/dist/bundled/main.js')
-  await expect(terminal.run(`${await findNode20Command(terminal)} tools/bin/instar`)).rejects.toThrow(
-    'needs Node.js 22.22.2'
-  )
-  await terminal.run(`export PATH="$PWD/tools/bin:${dirname(process.execPath)}:$PATH"`)
+  await expect(terminal.run(`${node20Command} tools/bin/instar`)).rejects.toThrow('needs Node.js 26')
+  await terminal.run(`export PATH="$PWD/tools/bin:$PATH"`)
 
   const printed = await terminal.run(`instar upgrade new "Ada's service"`)
   const steps: string[] = printed.match(/(?<=^ {2})\S.*/gm) ?? []
@@ -45,7 +43,7 @@ test('the packed command installs alone, and the steps that `upgrade new` prints
 
 test('the example of the packed peer joins a network, upgrades, serves and stops', { timeout }, async () => {
   const { terminal, folder, requests } = await openTerminal()
-  await terminal.run(`export PATH="$CLONE/bin:${dirname(process.execPath)}:$PATH"`)
+  await terminal.run(`export PATH="$CLONE/bin:$PATH"`)
   await terminal.run('instar upgrade new tasks && cd tasks')
   await terminal.run('npm --prefix "$CLONE" run pack node && npm install ./instar-node-*.tgz')
   await terminal.run('git init && git add . && git commit -m Start')
@@ -83,7 +81,7 @@ $ npm --prefix "$CLONE" run pack client
 $ npm install ./instar-client-*.tgz zod@4
 $ cp "$CLONE"/packages/examples/src/chat/talk.ts .
 $ until instar status --data ../board/.instar | grep -q '^runs *v3'; do sleep 1; done
-$ PATH="$CLONE/node_modules/.bin:$PATH" node talk.ts ../users.ticket
+$ node talk.ts ../users.ticket
 ada: … failed, … acknowledged, 0 lost
 ben: … failed, … acknowledged, 0 lost
 cleo: … failed, … acknowledged, 0 lost
@@ -108,11 +106,10 @@ test(
       await (i % 2 === 0 ? follow(terminal, part) : applyShownEdit(join(folder, 'board'), part))
     await follow(terminal, withClient)
 
-    const node = await findNode20Command(terminal)
-    const tooOld = 'Node.js 22.22.2 or newer; this is 20.'
+    const tooOld = 'Node.js 26 or newer; this is 20.'
     const call = (module: string, name: string) =>
-      terminal.run(`${node} -e "import('${module}').then(m => m.${name}({}))"`)
-    await expect(terminal.run(`${node} check-node.js`)).rejects.toThrow(tooOld)
+      terminal.run(`${node20Command} -e "import('${module}').then(m => m.${name}({}))"`)
+    await expect(terminal.run(`${node20Command} check-node.js`)).rejects.toThrow(tooOld)
     await expect(call('@instar/check', 'checkUpgrade')).rejects.toThrow(tooOld)
     await expect(call('@instar/simulator-runtime/testing', 'createTestObject')).rejects.toThrow(tooOld)
     await terminal.run('cd ../users')

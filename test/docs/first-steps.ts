@@ -9,11 +9,8 @@ import { Terminal } from '../fixtures/terminal.js'
 
 export const repositoryRoot = join(import.meta.dirname, '../..')
 
-/** Returns a command that starts Node 20. If the installed `node` is another release, the command makes it report version 20. */
-export async function findNode20Command(terminal: Terminal): Promise<string> {
-  if ((await terminal.run('node --version')).startsWith('v20.')) return 'node'
-  return `node --import "data:text/javascript,Object.defineProperty(process.versions,'node',{value:'20.0.0'});delete process.features.typescript"`
-}
+/** Starts Node, and makes it report version 20. */
+export const node20Command = `node --import "data:text/javascript,Object.defineProperty(process.versions,'node',{value:'20.0.0'})"`
 
 /** Opens a terminal in an empty folder. `requests` collects the requests of npm for `@instar/…` packages. */
 export async function openTerminal(): Promise<{ terminal: Terminal; folder: string; requests: readonly unknown[] }> {

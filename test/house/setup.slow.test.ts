@@ -85,22 +85,13 @@ test('asks the user to restore a broken lockfile', async () => {
   })
 })
 
-test('restores the link to the pinned Node if npm has deleted it', async () => {
-  const clone = smallClone()
-  rmSync(join(clone, 'node_modules/.bin/node'))
-  const npm = `#!/bin/sh\n[ "$1" != rebuild ] || ln -s "${process.execPath}" node_modules/.bin/node\n`
-  writeFileSync(join(clone, 'npm'), npm, { mode: 0o755 })
-  const PATH = `${clone}:${process.env['PATH']!}`
-  expect(await runScript(['scripts/setup.mjs', '--quiet'], clone, { PATH })).toEqual(nothing)
-})
-
 test.each([
-  ['win32', '10.0.26100', /^set-up: [^\n]*inside WSL 2[^\n]*\n$/],
-  ['darwin', '22.5.0', /^set-up: Instar needs macOS 13\.5 or newer[^\n]*\n$/]
-])('stops with one sentence on %s %s', async (platform, release, sentence) => {
+  ['win32', '26.0.0', /^set-up: [^\n]*inside WSL 2[^\n]*\n$/],
+  ['linux', '24.21.0', /^set-up: Instar needs Node\.js 26 or newer; this is 24\.21\.0\.\n$/]
+])('stops with one sentence on %s with Node %s', async (platform, node, sentence) => {
   const clone = smallClone()
   const imitation = `Object.defineProperty(process, 'platform', { value: '${platform}' })
-    require('node:os').release = () => '${release}'`
+    Object.defineProperty(process.versions, 'node', { value: '${node}' })`
   writeFileSync(join(clone, 'imitation.cjs'), imitation)
   const { code, output } = await runScript(['--require=./imitation.cjs', 'scripts/setup.mjs'], clone)
   expect(output).toMatch(sentence)

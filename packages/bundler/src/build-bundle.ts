@@ -125,6 +125,7 @@ export function createBaseCompilerOptions(source: string): BuildOptions {
     bundle: true,
     format: 'esm',
     platform: 'node',
+    // Members of 0.5.0 run these bundles too, and they may have Node 22.
     target: 'node22',
     // Ignore the author's compiler options, because they would change the code.
     tsconfigRaw: { compilerOptions: {} },

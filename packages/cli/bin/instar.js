@@ -1,14 +1,12 @@
 #!/usr/bin/env node
 // Old syntax only, so that an old Node can parse this file and say what is wrong instead of printing a stack trace.
-var need = [22, 22, 2]
-var have = process.versions.node.split('.').map(Number)
-var older = have[0] - need[0] || have[1] - need[1] || have[2] - need[2]
-
-if (older < 0) {
-  console.error('instar needs Node.js ' + need.join('.') + ' or newer; this is ' + process.versions.node + '.')
+if (parseInt(process.versions.node) < 26) {
+  console.error('instar needs Node.js 26 or newer; this is ' + process.versions.node + '.')
   process.exitCode = 1
 } else if (!process.versions.zstd) {
-  console.error('instar needs zstd, which Node.js ' + process.versions.node + ' lacks: install Node.js 24.')
+  console.error(
+    'instar needs zstd, which Node.js ' + process.versions.node + ' lacks: install an official build of Node.js.'
+  )
   process.exitCode = 1
 } else if (process.pid === 1 && process.getBuiltinModule('node:fs').existsSync('/bin/sh')) {
   var command = [process.execPath].concat(process.execArgv, process.argv.slice(1))

@@ -12,11 +12,11 @@ async function runOn(version: string): Promise<{ failed: boolean; stdout: string
   })
 }
 
-test.each(['20.20.2', '22.9.0', '22.22.1'])('reports in one sentence that Node %s is too old', async version => {
-  const stderr = `instar needs Node.js 22.22.2 or newer; this is ${version}.\n`
+test.each(['20.20.2', '25.9.0'])('reports in one sentence that Node %s is too old', async version => {
+  const stderr = `instar needs Node.js 26 or newer; this is ${version}.\n`
   expect(await runOn(version)).toEqual({ failed: true, stdout: '', stderr })
 })
 
-test.each(['22.22.2', '23.0.0', '24.21.0'])('starts on Node %s', async version => {
+test.each(['26.0.0', '27.0.0'])('starts on Node %s', async version => {
   expect((await runOn(version)).stderr).toBe('')
 })

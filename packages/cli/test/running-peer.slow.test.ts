@@ -300,7 +300,7 @@ describe('starting a peer', () => {
     await rm(join(folder, 'older.cjs'))
     expect({ code, err }).toEqual({
       code: 1,
-      err: 'instar needs Node.js 22.22.2 or newer; this is 20.19.0.\n'
+      err: 'instar needs Node.js 26 or newer; this is 20.19.0.\n'
     })
   })
 })

@@ -1,7 +1,6 @@
-import { isReleaseAtLeast } from './descriptor/runtime.js'
 import { InstarError } from './errors.js'
 
-const nodeVersionMin = [22, 22, 2]
+const nodeMajorMin = 26
 
 /**
  * Refuses a Node.js that is too old for Instar. Without this check, a program fails later with an error that does not name the cause.
@@ -10,9 +9,6 @@ const nodeVersionMin = [22, 22, 2]
  * @throws InstarError NodeTooOld
  */
 export function assertNodeVersion(version: string): void {
-  if (!isReleaseAtLeast(version, nodeVersionMin))
-    throw new InstarError(
-      'NodeTooOld',
-      `Instar needs Node.js ${nodeVersionMin.join('.')} or newer; this is ${version}.`
-    )
+  if (Number.parseInt(version) < nodeMajorMin)
+    throw new InstarError('NodeTooOld', `Instar needs Node.js ${nodeMajorMin} or newer; this is ${version}.`)
 }

@@ -239,40 +239,38 @@ function buildPastFailuresField(state: PeerState): Pick<AnnouncementContent, 'pa
 
 function listPendingVersions(state: PeerState, now: Now, format: ReasonFormatter): Versions {
   const { walk } = state
-  return (
-    [...state.versions.values()]
-      .filter(({ version, phase }) => version >= state.lowest && !(isFinalPhase(phase) && version <= state.running))
-      // Omit a version of another channel, but only once its phase is `superseded`. Just after a change of the channel, the peer may still
-      // be switching to such a version, and must then announce it.
-      .filter(({ version, phase }) => phase !== 'superseded' || !isVersionOfOtherChannel(state, version))
-      .filter(({ skippedFor }) => skippedFor === undefined)
-      // During an upgrade through several versions, the peer announces only the target version.
-      .filter(({ version }) => !(walk?.isBegun === true && version > walk.from && version < walk.to))
-      .sort((a, b) => a.version - b.version)
-      .slice(0, versionsMax)
-      .map(progress => {
-        const { version, phase, trial } = progress
-        const doubt = findInconclusiveReason(progress)
-        const hasFailed = trial?.failure !== undefined || areOldAndNewVersionsDown(state, version) || undefined
-        // This peer also counts as blocked while it waits for its group's permission to restart, because it cannot load a version in the meantime.
-        const isBlocked =
-          isUpgradeBlockedLocally(state, version, now) ||
-          (phase === 'introducing' && state.slots.purpose === 'restart') ||
-          undefined
-        return {
-          version,
-          chainId: chainIdPrefixOf(state.log, version) ?? '',
-          phase,
-          ...buildWaitFields(state, progress, now, format),
-          ...omitUndefined({ isBlocked, hasFailed }),
-          ...(progress.rehearsal.passed?.skipped !== undefined && { isUnrehearsed: true as const }),
-          ...(shouldAnnounceRehearsalRegression(state, progress) && { isCaught: true as const }),
-          ...(hasRehearsalFoundDataLoss(progress) && { losesData: true as const }),
-          ...(isFailedOrInconclusive({ phase, hasFailed, doubt }) &&
-            buildAnnouncementFieldsAboutResume(state, version, hasFailed ? undefined : trial?.doubt))
-        }
-      })
-  )
+  return [...state.versions.values()]
+    .filter(({ version, phase }) => version >= state.lowest && !(isFinalPhase(phase) && version <= state.running))
+    // Omit a version of another channel, but only once its phase is `superseded`. Just after a change of the channel, the peer may still
+    // be switching to such a version, and must then announce it.
+    .filter(({ version, phase }) => phase !== 'superseded' || !isVersionOfOtherChannel(state, version))
+    .filter(({ skippedFor }) => skippedFor === undefined)
+    // During an upgrade through several versions, the peer announces only the target version.
+    .filter(({ version }) => !(walk?.isBegun === true && version > walk.from && version < walk.to))
+    .sort((a, b) => a.version - b.version)
+    .slice(0, versionsMax)
+    .map(progress => {
+      const { version, phase, trial } = progress
+      const doubt = findInconclusiveReason(progress)
+      const hasFailed = trial?.failure !== undefined || areOldAndNewVersionsDown(state, version) || undefined
+      // This peer also counts as blocked while it waits for its group's permission to restart, because it cannot load a version in the meantime.
+      const isBlocked =
+        isUpgradeBlockedLocally(state, version, now) ||
+        (phase === 'introducing' && state.slots.purpose === 'restart') ||
+        undefined
+      return {
+        version,
+        chainId: chainIdPrefixOf(state.log, version) ?? '',
+        phase,
+        ...buildWaitFields(state, progress, now, format),
+        ...omitUndefined({ isBlocked, hasFailed }),
+        ...(progress.rehearsal.passed?.skipped !== undefined && { isUnrehearsed: true as const }),
+        ...(shouldAnnounceRehearsalRegression(state, progress) && { isCaught: true as const }),
+        ...(hasRehearsalFoundDataLoss(progress) && { losesData: true as const }),
+        ...(isFailedOrInconclusive({ phase, hasFailed, doubt }) &&
+          buildAnnouncementFieldsAboutResume(state, version, hasFailed ? undefined : trial?.doubt))
+      }
+    })
 }
 
 /** Returns the `updates` field of this peer's announcement. Undefined if the peer has not opted in to updates of Instar. */

@@ -5,13 +5,7 @@ import { mkdir, readdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { bundleLimits } from '../overlay/limits.js'
 import { readFileRange, sumChunkBytes, type ChunkRef } from './bundle-folder.js'
-import {
-  chunkRunsMax,
-  compressChunksIntoPiece,
-  decodePiece,
-  supportsZstdDictionaries,
-  type ChunkSource
-} from './piece.js'
+import { chunkRunsMax, compressChunksIntoPiece, decodePiece, type ChunkSource } from './piece.js'
 
 /** The metadata of a stored delta: the chunks that it produces, the base bundle that it needs, and its size in bytes. */
 export interface DeltaInfo {
@@ -109,7 +103,6 @@ export async function createBundleDeltas(
   base: ChunkSource,
   signal: AbortSignal
 ): Promise<void> {
-  if (!(await supportsZstdDictionaries())) return
   const covered = new Set((await target.deltas.list()).flatMap(each => each.chunks))
   const changes = findChangedChunks(target, base).filter(({ ref }) => !covered.has(ref.number))
   const isQuick = sumChunkBytes(changes.map(({ ref }) => ref)) > thoroughBytesMax

@@ -11,7 +11,7 @@ import { hashBundleBytes, sumChunkBytes } from './bundle-folder.js'
 import type { BundleCopyStatus, PieceOffer } from './bundle-messages.js'
 import type { BundleStore } from './bundle-store.js'
 import type { PartialBundle } from './partial-bundle.js'
-import { decodePiece, decompressPieceIntoChunks, freeLargeBuffer, supportsZstdDictionaries } from './piece.js'
+import { decodePiece, decompressPieceIntoChunks, freeLargeBuffer } from './piece.js'
 import type { BundleProvider } from './provider.js'
 import type { ProviderRanking } from './provider-ranking.js'
 
@@ -260,7 +260,7 @@ export class BundleDownload {
       if (offer === undefined || !wanted.some(chunk => offered.has(chunk)) || (offer.base !== undefined && !takesDelta))
         return
       if (offer.base === undefined) await this.#awaitDeltas(provider)
-      else if (!store.has(offer.base) || !(await supportsZstdDictionaries())) this.#withoutDeltas.add(provider.peer)
+      else if (!store.has(offer.base)) this.#withoutDeltas.add(provider.peer)
       // Wait for a provider's deltas only if the provider is admitted. A stranger could block all other providers by sending its deltas very slowly.
       else if (isAdmitted(provider.peer)) this.#deltaDeadlines.set(provider, Infinity)
       if (offer.base === undefined || this.#acceptsDeltasFrom(provider))

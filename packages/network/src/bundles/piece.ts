@@ -2,7 +2,6 @@
 // piece whose zstd dictionary consists of chunks of an older bundle, its base. No piece is signed: the receiver takes all sizes from the
 // signed manifests, and checks each unpacked chunk against its signed hash (R19).
 
-import { randomBytes } from 'node:crypto'
 import { promisify } from 'node:util'
 import zlib from 'node:zlib'
 import { bundleChunkBytes, bundleChunksMax, parseBoundedJson } from '@instar/formats'
@@ -187,12 +186,6 @@ export function decompressZstd(
 /** Returns an output buffer size that zstd will not fill completely. After each full buffer, zstd would wait for the main thread. */
 function computeOutputBufferBytes(bytes: number): number {
   return bytes + 1024
-}
-
-/** Whether this Node can make and apply deltas. Node 23, and Node 24 before 24.6, ignore a dictionary without an error. */
-export async function supportsZstdDictionaries(): Promise<boolean> {
-  const sample = randomBytes(256)
-  return (await compressZstd(sample, sample)).byteLength < sample.byteLength
 }
 
 function resolveChunkRefs({ chunks }: Pick<ChunkSource, 'chunks'>, numbers: readonly number[], bytesMax: number) {

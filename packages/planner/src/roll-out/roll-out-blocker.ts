@@ -72,18 +72,14 @@ export function listPendingPeers(log: VersionLog, status: PeerStatus, version: n
  * has failed there, or if the member is restarting for the update.
  */
 function listUpdatingPeers(status: PeerStatus, version: number): readonly PeerProgress[] {
-  return (
-    listAllMembers(status)
-      // Ignore the entries for committed versions. A peer announces such an entry only to report a problem of the service, and problems of
-      // the service do not affect an update of Instar.
-      .map(member => ({ ...member, versions: member.versions.filter(each => each.phase !== 'committed') }))
-      .filter(
-        member =>
-          member.reachable ||
-          isInstalling(member, version) ||
-          describeVersionFailureAtPeer(member, version) !== undefined
-      )
-  )
+  return listAllMembers(status)
+    // Ignore the entries for committed versions. A peer announces such an entry only to report a problem of the service, and problems of
+    // the service do not affect an update of Instar.
+    .map(member => ({ ...member, versions: member.versions.filter(each => each.phase !== 'committed') }))
+    .filter(
+      member =>
+        member.reachable || isInstalling(member, version) || describeVersionFailureAtPeer(member, version) !== undefined
+    )
 }
 
 function isInstalling({ versions }: PeerProgress, version: number): boolean {
