@@ -1,7 +1,8 @@
 import { randomInt } from 'node:crypto'
+import { createRequire } from 'node:module'
 import { styleText } from 'node:util'
 import { InstarError, toOneLine } from '@instar/formats'
-import stringWidth from 'string-width'
+import type * as StringWidth from 'string-width'
 
 /**
  * Human-readable output, with one string per line. Line breaks inside a string print as spaces, so that untrusted text cannot forge lines.
@@ -38,10 +39,14 @@ export function sanitizeLine(text: string): string {
     .join('')
 }
 
+let stringWidth: typeof StringWidth | undefined
+
 /** Returns how many terminal columns a line takes. The line must already be sanitized with {@link sanitizeLine}. */
 export function measureTerminalWidth(line: string): number {
-  // Plain text takes a fast path, because `stringWidth` needs microseconds per call, and a table can have 100,000 cells.
-  return /^[ -~–…]*$/.test(line) ? line.length : stringWidth(toTerminalText(line))
+  // Plain text takes a fast path. The library needs 40 ms to load, and microseconds for each of a table's 100,000 cells.
+  if (/^[ -~–…]*$/.test(line)) return line.length
+  stringWidth ??= createRequire(import.meta.url)('string-width') as typeof StringWidth
+  return stringWidth.default(toTerminalText(line))
 }
 
 /** Converts lines to terminal text. Removes all escape sequences except this program's own colour codes. */
