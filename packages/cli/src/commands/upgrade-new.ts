@@ -113,6 +113,8 @@ export function buildProjectConfigFiles(
       '@types/node': '26.6.13',
       typescript: '6.0.3'
     },
+    // npm warns of each install script that is not listed here. LevelDB's script compiles it on a machine without a prebuilt binary.
+    allowScripts: { 'classic-level': true, 'msgpackr-extract': false },
     // Pin this version. A registry can lack binaries of newer versions, which makes `npm ci` fail (docs/dependencies.md).
     overrides: { 'msgpackr-extract': '3.0.7' }
   }
