@@ -31,10 +31,7 @@ it.each([
 })
 
 it('installs the libraries from files, and pins all other packages to the versions that Instar is tested with', async () => {
-  type Manifest = Record<
-    'dependencies' | 'devDependencies' | 'optionalDependencies' | 'overrides',
-    Record<string, string>
-  >
+  type Manifest = Record<'dependencies' | 'devDependencies' | 'engines' | 'overrides', Record<string, string>>
   const own = JSON.parse(await readFile(new URL('../../../package.json', import.meta.url), 'utf8')) as Manifest
   const settings = buildProjectConfigFiles(
     'My Service',
@@ -51,7 +48,7 @@ it('installs the libraries from files, and pins all other packages to the versio
   expect(own.devDependencies).toMatchObject(others)
   expect(project).toMatchObject({
     name: 'my-service',
-    optionalDependencies: own.optionalDependencies,
+    engines: own.engines,
     overrides: own.overrides
   })
 })

@@ -57,7 +57,7 @@ const attacks = {
       throw error
     }
   },
-  'calls native code': async () => (await import('node:ffi')).dlopen('libc.so.6'),
+  'calls native code': () => process.getBuiltinModule('node:ffi').dlopen('libc.so.6'),
   'signals its parent': () => process.kill(process.ppid, 0),
   'changes the priority of its parent': () => setPriority(process.ppid, getPriority(process.ppid)) ?? true,
   'connects to a port': () => until(connect(Number(port), '127.0.0.1'), 'connect'),
