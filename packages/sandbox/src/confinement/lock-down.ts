@@ -35,7 +35,9 @@ export function lockDown(): readonly string[] {
   const refuseAllOf = (module: object, attempt: string): void => {
     for (const [name, value] of Object.entries(module)) if (typeof value === 'function') refuse(module, name, attempt)
   }
+  // Node's permission model forbids fsync, and the files of this process are temporary.
   disableFileSyncs()
+  // That model denies the network too, but it does not report the port of an attempt.
   disableNetworkAccess(onAttempt)
   refuseSignals(() => onAttempt('signal a process'))
   for (const name of ['_debugProcess', '_debugEnd']) refuse(process, name, 'signal a process')
