@@ -17,8 +17,8 @@ test('a command has the user, variables, input, terminal and exit code of its pr
   )
   writeFileSync(author.path('dump'), randomBytes(20_000_000))
   expect(await run(author, 'instar exec -- cat < dump | cmp - dump && instar exec web true < dump')).toBe(' [0]')
-  // crun can set the terminal's size a moment after the command has started.
-  const printsSize = "instar exec db -- sh -c 'until stty size 2> /dev/null; do sleep 0.1; done; exit 3'"
+  // crun can set the terminal's size a moment after the command has started. Until then, BusyBox's stty prints no size, but exits with 0.
+  const printsSize = "instar exec db -- sh -c 'until stty size 2> /dev/null | grep 97; do sleep 0.1; done; exit 3'"
   expect(await run(author, atTerminal(printsSize))).toMatch(/^31 97\s+\[3]/)
   expect(await run(author, 'instar exec dv -- true')).toMatch(/no process dv: choose from web, db.*\[2]/)
   expect(await run(author, `echo in | instar exec db -- sh -c 'cat /dev/stdin > /dev/stderr'`)).toBe('in [0]')
