@@ -283,6 +283,8 @@ export interface HostRuntimeStats {
   /** True while unused states are being deleted. */
   readonly cleaning: boolean
   readonly running: number
+  /** True while a command runs, or other work that excludes commands. Such work never waits for another peer (§9). */
+  readonly isCommandRunning: boolean
   readonly waiting: number
   readonly sessions: number
   readonly commits: number

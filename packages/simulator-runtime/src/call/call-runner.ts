@@ -89,10 +89,11 @@ export class CallRunner {
     await serving?.store.idle()
   }
 
-  stats(): Pick<HostRuntimeStats, 'running' | 'waiting'> {
+  stats(): Pick<HostRuntimeStats, 'running' | 'isCommandRunning' | 'waiting'> {
     const { flow, query } = this.#byKind
     return {
       running: query.running + flow.running + (this.#lane.busy ? 1 : 0),
+      isCommandRunning: this.#lane.busy,
       waiting: this.#lane.waiting
     }
   }

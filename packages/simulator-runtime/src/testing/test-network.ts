@@ -356,19 +356,21 @@ export class TestNetwork {
   }
 
   /**
-   * Waits until the hosts are idle. A host writes its batch at the end of an event loop iteration. So if two iterations pass without a
-   * write, no write is pending.
+   * Waits until the hosts are idle. A host writes its batch one event loop iteration after a command has ended, at the latest. So if two
+   * iterations in a row end without a write and without work, no write is pending.
    */
   async #waitUntilIdle(): Promise<void> {
-    for (;;) {
+    for (let idleTurns = 0; idleTurns < 2;) {
       const writes = this.#writes
       await nextTurn()
-      await nextTurn()
-      if (writes !== this.#writes) continue
-      if ([...this.#nodes.values()].filter(node => node.isWorking()).length === 0) return
-      // A test node may be waiting for Node.js's thread pool, for example to hash a password. File accesses use the same pool, so waiting
-      // for a file access gives that work time to advance.
-      await Promise.allSettled([sleep(1), access(this.#init.directory)])
+      if (writes !== this.#writes) idleTurns = 0
+      else if ([...this.#nodes.values()].filter(node => node.isWorking()).length === 0) idleTurns++
+      else {
+        idleTurns = 0
+        // A test node may be waiting for Node.js's thread pool, for example to hash a password. File accesses use the same pool, so waiting
+        // for a file access gives that work time to advance.
+        await Promise.allSettled([sleep(1), access(this.#init.directory)])
+      }
     }
   }
 }

@@ -95,8 +95,8 @@ export class TestNode {
    * running call is considered hung after {@link busyPollsMax} polls.
    */
   isWorking(): boolean {
-    const { cleaning, running } = this.object.host.stats()
-    if (running > 0 && this.#openCalls === 0) return this.#ownWorkPolls++ < busyPollsMax
+    const { cleaning, running, isCommandRunning } = this.object.host.stats()
+    if (isCommandRunning || (running > 0 && this.#openCalls === 0)) return this.#ownWorkPolls++ < busyPollsMax
     this.#ownWorkPolls = 0
     return cleaning
   }
