@@ -1,5 +1,5 @@
-import { cp, readdir, rm } from 'node:fs/promises'
-import { join } from 'node:path'
+import { cpSync, readdirSync, rmSync, statSync } from 'node:fs'
+import { basename, join } from 'node:path'
 import {
   addRetryHintIfImplementationError,
   assertNodeVersion,
@@ -388,7 +388,7 @@ export class TestObject {
   async crash(): Promise<StateMeta> {
     this.#crashedHosts.push(this.#host)
     const copy = join(this.#init.directory, `state-${this.#crashedHosts.length + 1}`)
-    await copyDirectoryConsistently(this.#directory, copy)
+    copyCrashConsistently(this.#directory, copy)
     this.#directory = copy
     this.#host = await this.#start()
     return this.#waitForTwinStates()
@@ -477,15 +477,26 @@ function toMemberWithGroups(member: TestMember): MemberWithGroups {
   return { labels: {}, groups: [], isReachable: true, ...member }
 }
 
-/** Copies a directory. If LevelDB adds or removes files in the meantime, it starts again. */
-async function copyDirectoryConsistently(from: string, to: string): Promise<void> {
+/**
+ * Copies the directory of a running host, as a kill would leave it. The copy is synchronous, so the host cannot begin another step
+ * meanwhile. It could otherwise export a state, and delete it from the database, between the copies of those two files.
+ *
+ * LevelDB's threads do go on. So the copy starts again if one of its files has changed.
+ */
+function copyCrashConsistently(from: string, to: string): void {
+  const listSizes = (): string =>
+    readdirSync(from)
+      .map(name => `${name} ${statSync(join(from, name), { throwIfNoEntry: false })?.size}`)
+      .join()
   for (;;) {
-    const before = await readdir(from)
-    await rm(to, { recursive: true, force: true })
-    const gone = await cp(from, to, { recursive: true }).catch((error: unknown) => {
+    const before = listSizes()
+    rmSync(to, { recursive: true, force: true })
+    try {
+      // Opening and closing `LOCK` would release this process's lock on the database.
+      cpSync(from, to, { recursive: true, filter: path => basename(path) !== 'LOCK' })
+      if (listSizes() === before) return
+    } catch (error) {
       if (errorCodeOf(error) !== 'ENOENT') throw error
-      return 'a file'
-    })
-    if (gone === undefined && (await readdir(from)).join() === before.join()) return
+    }
   }
 }
