@@ -1,7 +1,8 @@
 import { Level } from 'level'
-import { cp, mkdir, mkdtemp, readdir, rm, stat, writeFile } from 'node:fs/promises'
+import { mkdtemp, readdir, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { copyDatabase } from '@instar/disk/level'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import {
@@ -94,7 +95,7 @@ afterEach(async () => {
 
 async function spaces(state: string): Promise<Set<string>> {
   const copy = join(directory, `look-${state}`)
-  await cp(join(directory, state), copy, { recursive: true })
+  await copyDatabase(join(directory, state), copy)
   const db = new Level(copy, { keyEncoding: 'utf8', valueEncoding: 'utf8' })
   const found = new Set<string>()
   for await (const key of db.keys({ gte: 'd!', lt: 'd"' })) found.add(key.split('!')[1] ?? '')
@@ -186,8 +187,7 @@ describe('a transform', () => {
     await halfway
     hold = false
     // Start a new process on the files that the killed process left behind.
-    await mkdir(join(directory, 'after'))
-    await cp(join(directory, 'state-1'), join(directory, 'after', 'state-1'), { recursive: true })
+    await copyDatabase(join(directory, 'state-1'), join(directory, 'after', 'state-1'))
     const next = await createTestObject({
       versions: [v1, v2(copying(() => undefined))],
       directory: join(directory, 'after'),

@@ -1,6 +1,7 @@
-import { cp, mkdir, mkdtemp, rm } from 'node:fs/promises'
+import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { copyDatabase } from '@instar/disk/level'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { z } from 'zod'
 import {
@@ -190,9 +191,8 @@ it("starts again from the trial's state after a kill", async () => {
   await halfway.promise
   holds = false
   const after = join(directory, 'after')
-  await mkdir(after)
   // Start a new process on the files that the killed process left behind.
-  await cp(join(directory, 'state-1'), join(after, 'state-1'), { recursive: true })
+  await copyDatabase(join(directory, 'state-1'), join(after, 'state-1'))
   const next = await createTestObject({ versions: [v1, v2(reverse)], directory: after, start: 2, lowest: 1 })
   expect(await next.call(2, 'all', [])).toContainEqual(['trial', 7])
   await next.rollBack(1, 'transform')

@@ -2,9 +2,10 @@
 
 import { omitUndefined } from '@instar/formats'
 import { Level } from 'level'
-import { cp, mkdtemp, rm } from 'node:fs/promises'
+import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { copyDatabase } from '@instar/disk/level'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import {
@@ -91,7 +92,7 @@ async function open(
 const at = (version: number) => object.at(version, first)
 const killed = (): string => join(directory, 'killed')
 /** Copies the current files, as a killed process leaves them. */
-const keep = (): Promise<void> => cp(join(directory, 'state-1'), join(killed(), 'state-1'), { recursive: true })
+const keep = (): Promise<void> => copyDatabase(join(directory, 'state-1'), join(killed(), 'state-1'))
 
 async function spacesIn(path: string): Promise<string[]> {
   const db = new Level(path)
