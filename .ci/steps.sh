@@ -69,8 +69,8 @@ report() {
   local code=$? words
   words=$(verdict) || failed+=(verdict)
   [[ $code = 0 || ${#failed[@]} -gt 0 ]] || failed+=("exit code $code")
-  # Repeat the failed tests, because a CI server may show only the end of the output.
-  sed 's/\x1b\[[0-9;]*m//g; /^$/d' "$log" | grep -A 7 -E '^ FAIL |Unhandled (Error|Rejection) ' | cut -c 1-300 | head -n 30 || true
+  # Repeat the failed tests, because a CI server may show only the end of the output. A property test has its real error in the cause.
+  sed 's/\x1b\[[0-9;]*m//g; /^$/d' "$log" | grep -A 7 -E '^ FAIL |^Caused by: |Unhandled (Error|Rejection) ' | cut -c 1-300 | head -n 40 || true
   rm "$log"
   echo "--- $([ ${#failed[@]} = 0 ] && echo 'all passed' || echo "failed: ${failed[*]}"), after $SECONDS s of $seconds_max"
   printf -- '---   %s\n' "${steps[@]}"

@@ -10,8 +10,11 @@ export default class PrintFailures {
 }
 
 function print({ relativeModuleId }, title, errors) {
-  for (const { stack, message, diff } of errors) {
-    const heading = `--- failed: ${[relativeModuleId, title].filter(Boolean).join(' > ')}`
-    console.error([heading, stack || message, diff].filter(Boolean).join('\n'))
-  }
+  for (const error of errors)
+    console.error(`--- failed: ${[relativeModuleId, title].filter(Boolean).join(' > ')}\n${formatWithCauses(error)}`)
+}
+
+/** A property test has its real error in the cause. */
+function formatWithCauses({ stack, message, diff, cause }) {
+  return [stack || message, diff, cause && `Caused by: ${formatWithCauses(cause)}`].filter(Boolean).join('\n')
 }
