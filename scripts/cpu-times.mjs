@@ -1,5 +1,6 @@
 // Compares the processor time of each test file with the time that .ci/times keeps for it. The times include all child processes. A fixed
-// loop measures the speed of the machine, so that the times of two machines are comparable.
+// loop measures the speed of the machine, so that the times of two machines are comparable. That loop does not notice a slow disk or a busy
+// neighbour. So a file counts as slower only if it has grown more than the median file.
 //
 //   node scripts/cpu-times.mjs report JOB   names the files of the last run that have become slower. JOB is `run` or `long`
 //   node scripts/cpu-times.mjs keep JOB     writes the times of that run to .ci/times/JOB.json
@@ -12,6 +13,8 @@ import { relative } from 'node:path'
 
 /** A file is slower if it exceeds its kept time by both this factor and this many seconds. Smaller differences are noise. */
 const slower = { factor: 1.5, seconds: 3 }
+/** The median says something about the machine only if this many files have run, each with a kept time of at least this many seconds. */
+const sampleMin = { files: 10, seconds: 1 }
 
 const [action, job] = process.argv.slice(2)
 const [measuredPath, keptPath] = [`.cache/times/${job}.jsonl`, `.ci/times/${job}.json`]
@@ -42,12 +45,24 @@ function report(seconds, scale) {
   console.log(
     `Processor time of ${seconds.size} files: ${sum(file => seconds.get(file))} s, ${speed}. ${keptPath} has ${sum(keptOf)} s for them.`
   )
-  const grown = [...seconds].filter(
-    ([file, now]) => now > slower.factor * keptOf(file) && now > keptOf(file) + slower.seconds
-  )
+  const medianRatio = computeMedianRatio(seconds, keptOf)
+  if (medianRatio !== undefined) console.log(`The median file took ${medianRatio.toFixed(2)} times its kept time.`)
+  const grown = [...seconds].filter(([file, now]) => {
+    const expected = (medianRatio ?? 1) * keptOf(file)
+    return now > slower.factor * expected && now > expected + slower.seconds
+  })
   for (const [file, now] of grown.sort(([a, x], [b, y]) => y - keptOf(b) - (x - keptOf(a))).slice(0, 20))
     console.log(`  ${kept?.seconds[file] === undefined ? 'new   ' : 'slower'}  ${keptOf(file)} s → ${now} s  ${file}`)
   if (grown.length > 0) console.log(`To accept these times, run: node scripts/cpu-times.mjs keep ${job}`)
+}
+
+/** Returns the median ratio of a file's time to its kept time, or `undefined` if too few files have run. */
+function computeMedianRatio(seconds, keptOf) {
+  const ratios = [...seconds]
+    .filter(([file]) => keptOf(file) >= sampleMin.seconds)
+    .map(([file, now]) => now / keptOf(file))
+    .sort((a, b) => a - b)
+  return ratios.length < sampleMin.files ? undefined : ratios[Math.floor(ratios.length / 2)]
 }
 
 /** A run of some files leaves the times of the others as they are. */

@@ -26,3 +26,17 @@ test('the report names the files that have become slower, whatever the speed of 
     seconds: { ...seconds, 'slower.ts': 20, 'tiny.ts': 1 }
   })
 })
+
+test.for([0.5, 3])('the report names only the outlier if all files take %s times their kept time', async ratio => {
+  // The calibration loop has noticed nothing.
+  const files = Array.from({ length: 12 }, (_, i) => `${i}.ts`)
+  const measured = files.map((file, i) => ({ file, cpuMs: ratio * (i === 0 ? 40_000 : 20_000) }))
+  const seconds = Object.fromEntries(files.map(file => [file, 20]))
+  const folder = createFolderWithFiles({
+    '.cache/times/run.jsonl': [...measured, { calibrationMs: 100 }].map(each => JSON.stringify(each)).join('\n'),
+    '.ci/times/run.json': JSON.stringify({ calibrationMs: 100, seconds })
+  })
+  const { output } = await runScript([join(repository, 'scripts/cpu-times.mjs'), 'report', 'run'], folder)
+  expect(output).toContain(`The median file took ${ratio.toFixed(2)} times its kept time.`)
+  expect(output.match(/^ {2}.*/gm)).toEqual([`  slower  20 s → ${ratio * 40} s  0.ts`])
+})
