@@ -63,7 +63,8 @@ test(
     expect(await author.fail(1, 'release compose.yaml --yes')).toContain('docs/start/postgresql.md')
     write(compose, 17)
     await author.succeed('release compose.yaml --yes --stable 1h --no-wait')
-    await untilRunsVersion(peer, 3)
+    // `pg_upgrade` runs twice: in the rehearsal, and in the upgrade.
+    await peer.until('runs version 3', ({ running }) => running.version === 3, 300_000)
     expect((await peer.status()).count).toMatchObject({
       counted: { tables: 1, rows: 1 },
       gaps: [expect.stringContaining('no health check')]
