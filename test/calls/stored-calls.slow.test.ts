@@ -16,7 +16,8 @@ test('a member that has not approved an upgrade gets the calls that fit, and a t
   await atBen('peer', 'policy', 'ask', 'on')
   await call(ada, 'subscribe', { price: 1 })
   await network.upgrade(ada, { modules: [fixtureModule('till/v2')], stable: '0s', retireAfter: '1s' })
-  await ada.until('commits', ({ floor }) => floor === 2)
+  // The list must not fail while one host replaces another.
+  while ((await ada.status()).floor !== 2) expect(await ada.control.timers(1)).toMatchObject([{ name: 'fee' }])
 
   await call(ada, 'bookAt', ben.id, { price: 200 })
   await call(ada, 'send', ben.id, { price: 300 })

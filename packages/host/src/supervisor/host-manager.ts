@@ -1,4 +1,4 @@
-import { setImmediate as nextTurn } from 'node:timers/promises'
+import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promises'
 import {
   InstarError,
   invariant,
@@ -236,14 +236,34 @@ export class HostManager {
    * host is running.
    */
   async checkConfig(values: ConfigValues): Promise<string | undefined> {
-    // No host is available during a switch. Wait for the next host, so that it can validate the configuration values.
-    if (this.#serving === undefined) await this.#runningSwitch?.done
+    await this.#pausingSwitch()
     return this.#serving?.host.checkConfig(values)
   }
 
   /** Lists the configuration values that the running code does not read. Empty if no host is running. */
   async unreadConfig(values: ConfigValues): Promise<readonly string[]> {
+    await this.#pausingSwitch()
     return (await this.#serving?.host.unreadConfig(values)) ?? []
+  }
+
+  /**
+   * Waits for the next host if a switch has closed the old one, as a call does. Otherwise resolves at once, also if no host is running.
+   *
+   * @throws InstarError Stopped if the pause lasts longer than `timeoutMs`
+   */
+  async waitOutPause(timeoutMs: number): Promise<void> {
+    const switching = this.#pausingSwitch()
+    if (switching === undefined) return
+    if ((await Promise.race([switching, delay(timeoutMs, 'late', { ref: false })])) === 'late')
+      throw new InstarError(
+        'Stopped',
+        'The host is being replaced: try again when `instar status` shows that it serves.'
+      )
+  }
+
+  /** Returns the running switch if no host serves meanwhile. */
+  #pausingSwitch(): Promise<SwitchResult> | undefined {
+    return this.#serving === undefined ? this.#runningSwitch?.done : undefined
   }
 
   /** Sends the current list of members to the host. */

@@ -341,6 +341,39 @@ describe('switching hosts', () => {
     expect(await held).toEqual([0, 1])
   })
 
+  /** Runs `request` when the switch has taken the old host out of service. Returns the result of the request. */
+  async function requestInPause<T>(plan: HostPlan, request: () => Promise<T>): Promise<T> {
+    const { promise, resolve } = Promise.withResolvers<T>()
+    const switching = manager.switchTo(plan, {
+      onStage: stage => {
+        if (stage === 'holding') resolve(request())
+      }
+    })
+    return promise.finally(() => switching)
+  }
+
+  it.each([
+    ['succeeds', () => planOf('again')],
+    ['fails', () => upgradePlan('hanging')]
+  ])('lets a request wait for the next host if the switch %s', async (_, plan) => {
+    await up()
+    const listed = requestInPause(plan(), () => manager.waitOutPause(60_000).then(() => manager.timers().list(1)))
+    expect(await listed).toEqual([])
+  })
+
+  it('stops the wait of a request if the pause is long', async () => {
+    await up()
+    await expect(requestInPause(upgradePlan('hanging'), () => manager.waitOutPause(1))).rejects.toMatchObject({
+      code: 'Stopped',
+      message: expect.stringContaining('being replaced') as unknown
+    })
+  })
+
+  it('names unread configuration values also during the pause', async () => {
+    await up()
+    expect(await requestInPause(planOf('again'), () => manager.unreadConfig({ typo: '1' }))).toEqual(['typo'])
+  })
+
   it('throws if another switch is under way', async () => {
     const first = manager.switchTo(planOf('one'))
     await expect(manager.switchTo(planOf('one'))).rejects.toThrow(/at most one/)

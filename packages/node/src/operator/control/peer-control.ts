@@ -86,10 +86,16 @@ import type { WhyReport } from '../schema/why.js'
 import { collectTrustDocuments, submitTrustDocuments } from './trust-documents.js'
 import { assertApprovalIsCurrent } from '../status/awaited-approval.js'
 
+/**
+ * How long a request of the operator waits for the next host during a switch. It is below the default of `--timeout`, so that a removal
+ * does not run after its command has given up.
+ */
+const hostPauseMsMax = 20_000
+
 export interface PeerControllerInit extends ServiceConfigControlInit {
   readonly config: PeerConfiguration
   readonly logPath: string
-  readonly host: Pick<ClassDriver, 'serving' | 'timers' | 'outbox' | 'deadLetters'>
+  readonly host: Pick<ClassDriver, 'serving' | 'waitOutPause' | 'timers' | 'outbox' | 'deadLetters'>
   readonly reporter: StatusReporter
   readonly history: RollOutHistoryRecorder
   readonly trust: TrustService
@@ -245,22 +251,29 @@ export class PeerController {
   }
 
   /**
-   * Whether the service runs without a host process. Existing software needs a host process only if it has code that translates calls
-   * between versions. A service without a host process has no timers and no outbox.
+   * Returns the host, which has the timers, the outbox and the dead letters. Returns undefined for a program that runs without a host,
+   * because a program has none of them.
+   *
+   * @throws InstarError `Stopped` if a switch pauses the host for long
    */
-  #needsNoHost(): boolean {
-    return this.#init.driver.serving && !this.#init.host.serving
+  async #waitForHost(): Promise<PeerControllerInit['host'] | undefined> {
+    const { driver, host } = this.#init
+    if (!host.serving && driver.lastServed()?.plan.object.program !== undefined) return undefined
+    await host.waitOutPause(hostPauseMsMax)
+    return host
   }
 
   /** Lists the next timers of the object. @throws InstarError `Stopped` if no host is running */
   async timers(countMax: number): Promise<TimerSummary[]> {
-    return this.#needsNoHost() ? [] : (await this.#init.host.timers().list(countMax)).map(toTimerSummary)
+    const host = await this.#waitForHost()
+    return host === undefined ? [] : (await host.timers().list(countMax)).map(toTimerSummary)
   }
 
   /** Removes timers, and returns their number. @throws InstarError `Stopped` if no host is running */
   async clearTimers(target: TimerSelector): Promise<number> {
-    const { host, log, reporter } = this.#init
-    if (this.#needsNoHost()) return 0
+    const { log, reporter } = this.#init
+    const host = await this.#waitForHost()
+    if (host === undefined) return 0
     const cleared = await host.timers().clear('name' in target ? target : { revision: target.version })
     log.info({ target, cleared }, 'the operator has cleared timers')
     reporter.refreshHostStats()
@@ -269,34 +282,39 @@ export class PeerController {
 
   /** Lists the oldest calls in the outbox, optionally those to one receiver. @throws InstarError `Stopped` if no host is running */
   async queuedCalls(countMax: number, peer?: string): Promise<QueuedCallSummary[]> {
-    return this.#needsNoHost() ? [] : (await this.#init.host.outbox().list({ countMax, peer })).map(toCallSummary)
+    const host = await this.#waitForHost()
+    return host === undefined ? [] : (await host.outbox().list({ countMax, peer })).map(toCallSummary)
   }
 
   /** Removes calls from the outbox, and returns them. @throws InstarError `Stopped` if no host is running */
   async clearQueuedCalls(target: QueuedCallSelector): Promise<QueuedCallSummary[]> {
-    if (this.#needsNoHost()) return []
-    const cleared = await this.#init.host.outbox().clear(target)
+    const host = await this.#waitForHost()
+    if (host === undefined) return []
+    const cleared = await host.outbox().clear(target)
     this.#init.reporter.refreshHostStats()
     return cleared.map(toCallSummary)
   }
 
   /** Lists dead letters, optionally those to one receiver. @throws InstarError `Stopped` if no host is running */
   async deadLetters(countMax: number, peer?: string): Promise<DeadLetterSummary[]> {
-    return this.#needsNoHost() ? [] : (await this.#init.host.deadLetters().list({ countMax, peer })).map(toCallSummary)
+    const host = await this.#waitForHost()
+    return host === undefined ? [] : (await host.deadLetters().list({ countMax, peer })).map(toCallSummary)
   }
 
   /** Moves dead letters back to the outbox. @throws InstarError `Stopped` if no host is running */
   async retryDeadLetters(target: DeadLetterSelector, evenIfRun: boolean): Promise<DeadLetterRetryResponse> {
-    if (this.#needsNoHost()) return { retried: [], skipped: [] }
-    const { retried, skipped } = await this.#init.host.deadLetters().retry({ target, evenIfRun })
+    const host = await this.#waitForHost()
+    if (host === undefined) return { retried: [], skipped: [] }
+    const { retried, skipped } = await host.deadLetters().retry({ target, evenIfRun })
     this.#init.reporter.refreshHostStats()
     return { retried: retried.map(toCallSummary), skipped: [...skipped] }
   }
 
   /** Deletes dead letters, and returns them. @throws InstarError `Stopped` if no host is running */
   async dropDeadLetters(target: DeadLetterSelector): Promise<DeadLetterSummary[]> {
-    if (this.#needsNoHost()) return []
-    const dropped = await this.#init.host.deadLetters().drop(target)
+    const host = await this.#waitForHost()
+    if (host === undefined) return []
+    const dropped = await host.deadLetters().drop(target)
     this.#init.reporter.refreshHostStats()
     return dropped.map(toCallSummary)
   }
