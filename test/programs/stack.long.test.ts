@@ -28,7 +28,7 @@ volumes:
 `
 
 test(
-  'a frozen worker fails the trial of its stack by name, and a crashed one restarts alone',
+  'a crashed worker restarts alone, and a frozen one fails the trial of its stack by name',
   { ...needs('bubblewrap', 'pasta', 'busybox', 'docker-compose'), timeout: 300_000 },
   async () => {
     const author = await AuthorWorkspace.with({ 'compose.yaml': compose(1) })
@@ -40,6 +40,13 @@ test(
     const worker = () => findDescendantPid(peer.pid!, 'httpd -f -p 9000 ')
     expect(await fetchJson(peer, '/starts')).toBe(1)
 
+    // The crash comes first, because a rollback is followed by another switch. That switch can restart the worker without counting a crash.
+    const before = { web: await web(), worker: await worker() }
+    process.kill(before.worker!, 'SIGKILL')
+    await expect.poll(worker, { timeout: 60_000 }).toSatisfy(pid => pid !== undefined && pid !== before.worker)
+    expect([await web(), await fetchJson(peer, '/starts')]).toEqual([before.web, 1])
+    expect(await author.succeed('why')).toContain('the process worker of version 1 ended: SIGKILL')
+
     await writeFile(author.path('compose.yaml'), compose(2))
     const failure = author.fail(1, 'release compose.yaml --yes --stable 1h')
     await peer.until('tries version 2', ({ running }) => running.version === 2, 120_000)
@@ -50,11 +57,5 @@ test(
     expect(await fetchJson(peer, '/starts')).toBe(11)
     expect(await author.succeed('why')).toMatch(/the process worker of v2 failed .*\n {2}worker 2 waits/)
     expect(await author.succeed('log worker')).toContain('worker | worker 2 waits')
-
-    const before = { web: await web(), worker: await worker() }
-    process.kill(before.worker!, 'SIGKILL')
-    await expect.poll(worker, { timeout: 60_000 }).toSatisfy(pid => pid !== undefined && pid !== before.worker)
-    expect([await web(), await fetchJson(peer, '/starts')]).toEqual([before.web, 11])
-    expect(await author.succeed('why')).toContain('the process worker of version 1 ended: SIGKILL')
   }
 )
