@@ -87,6 +87,7 @@ export async function createHostStateComponents(
   })
   const leftOvers = new UnusedStateCleaner({
     store,
+    lane,
     directory,
     log,
     calls,

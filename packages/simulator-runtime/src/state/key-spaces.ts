@@ -106,7 +106,7 @@ function listRetainedKeySpaces({ kept = [] }: StateMeta): string[] {
  */
 export async function deleteUnusedKeySpaces(
   db: StateDatabase,
-  isNamed: (space: string) => boolean,
+  isNamed: (space: string) => boolean | Promise<boolean>,
   options: {
     readonly signal: AbortSignal
     readonly pause: (tookMs: number) => Promise<void>
@@ -122,7 +122,7 @@ export async function deleteUnusedKeySpaces(
     if (space === undefined) return deleted
     const prefix = toKeySpacePrefix(space)
     from = toPrefixUpperBound(prefix)
-    if (isNamed(space)) continue
+    if (await isNamed(space)) continue
     deleted++
     // Each chunk begins where the previous one has ended. A search from the start would have to skip all entries that are already deleted.
     for (let gte = byteKeyToBuffer(prefix); ;) {

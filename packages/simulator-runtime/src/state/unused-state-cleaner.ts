@@ -2,6 +2,7 @@ import type { StateMeta } from '@instar/formats'
 import type { HostLog } from '../host-types.js'
 import { WriteLayer } from './write-layer.js'
 import { BackgroundThrottle } from './background-throttle.js'
+import type { SerialCommandQueue } from './command-queue.js'
 import type { StateStore } from './store.js'
 import { deleteUnlistedCheckpoints } from './checkpoints.js'
 import { collectReferencedKeySpaces, deleteUnusedKeySpaces } from './key-spaces.js'
@@ -9,6 +10,8 @@ import { exportStateForOperator, listStatesToSetAside } from './set-aside.js'
 
 export interface UnusedStateCleanerInit {
   readonly store: StateStore
+  /** Each change of the `meta` record is a job of this queue. */
+  readonly lane: SerialCommandQueue
   readonly directory: string
   /** Returns the current `meta` record, which lists the states in use. It may not be on disk yet. */
   readonly meta: () => StateMeta
@@ -82,7 +85,7 @@ export class UnusedStateCleaner {
   }
 
   async #clean(): Promise<void> {
-    const { store, directory, isBuilding, calls } = this.#init
+    const { store, directory, calls } = this.#init
     const meta = this.#init.meta()
     const { signal } = this.#stopping
     const before = this.#protectedSpaces
@@ -91,12 +94,21 @@ export class UnusedStateCleaner {
     // protected states, so keep protecting those states from deletion.
     if (!(await store.tryCommit(new WriteLayer()))) for (const space of before) this.#protectedSpaces.add(space)
     else if (!signal.aborted) await deleteUnlistedCheckpoints(directory, meta)
-    const isNamed = (space: string): boolean => this.#protectedSpaces.has(space) || isBuilding(space)
     const pace = new BackgroundThrottle({ calls, signal })
-    await deleteUnusedKeySpaces(store.db, isNamed, {
+    await deleteUnusedKeySpaces(store.db, space => this.#isInUse(space), {
       signal,
       pause: tookMs => pace.pauseAfterStep(tookMs),
       aside: write => store.runBackgroundWrite(write)
     })
+  }
+
+  /**
+   * A batch can hold a new `meta` record and the first keys of a key space that it adds. Those keys are visible before the batch is synced,
+   * and the key space is protected only afterwards. So only a job of the command queue may conclude that a key space is unused.
+   */
+  async #isInUse(space: string): Promise<boolean> {
+    const { lane, isBuilding } = this.#init
+    const isKnown = (): boolean => this.#protectedSpaces.has(space) || isBuilding(space)
+    return isKnown() || lane.runExclusive(() => Promise.resolve(isKnown()))
   }
 }

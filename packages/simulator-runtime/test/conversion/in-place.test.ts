@@ -6,7 +6,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import * as z from 'zod'
 import { restoreRetainedState } from '../../src/peer.js'
 import { change, collection, defineUpgrade, type Change } from '../../src/index.js'
-import { openStateDatabase } from '../../src/state/database.js'
+import { openStateDatabase, type LevelOperation } from '../../src/state/database.js'
 import { readStateMeta } from '../../src/state/meta.js'
 import type { TestObjectInit } from '../../src/testing/index.js'
 import { defineStore, startStore } from '../fixtures/collections.js'
@@ -32,7 +32,7 @@ async function start(later: Array<TestObjectInit['versions'][number]>, overrides
     (await level.iterator().all()).flatMap(([key, value]) => (key.includes('!notes!') ? value.toString() : []))
   const listNotes = () => store.read(v2, ({ notes }) => notes.values().all())
   const readFormat = async () => /"format":(\d)/.exec(String(await level.get(Buffer.from('meta'))))?.[1]
-  return { ...store, listStored, listNotes, readFormat, directory: () => level.location }
+  return { ...store, listStored, listNotes, readFormat, level: () => level, directory: () => level.location }
 }
 
 describe('a conversion in place', () => {
@@ -68,6 +68,30 @@ describe('a conversion in place', () => {
     await object.rollBack(1, 'transform')
     expect(await listStored()).toEqual(['{"title":"a"}', '{"title":"b"}'])
     expectNoPause()
+  })
+
+  it('reverts after a sweep, although the cleanup finds the new cursor while it is being synced', async () => {
+    const { object, listStored, level } = await start([rename])
+    await object.upgrade()
+    await object.commit()
+    await expect.poll(() => object.host.stats().cleaning).toBe(false)
+    // Hold the cleanup that the sweep starts, until the revert has written its cursor.
+    const [db, written] = [level(), Promise.withResolvers<undefined>()]
+    const [keys, batch] = [db.keys.bind(db), db.batch.bind(db)]
+    const listKeysLater = (range: object) => ({ all: () => written.promise.then(() => keys(range).all()) })
+    Object.assign(db, { keys: listKeysLater })
+    await object.sweep()
+
+    async function writeSlowly(operations: LevelOperation[], options: object): Promise<void> {
+      Object.assign(db, { batch })
+      await batch(operations, options)
+      written.resolve(undefined)
+      const isCursorDeleted = (): boolean => operations.some(({ key }) => db.getSync(key) === undefined)
+      await expect.poll(() => isCursorDeleted() || object.host.stats().waiting > 0).toBe(true)
+    }
+    Object.assign(db, { batch: writeSlowly })
+    await object.rollBack(1, 'transform')
+    expect(await listStored()).toEqual(['{"title":"a"}', '{"title":"b"}'])
   })
 
   it('sweeps the earlier of two conversions, although its previous state is retained', async () => {
