@@ -236,13 +236,13 @@ export class HostManager {
    * host is running.
    */
   async checkConfig(values: ConfigValues): Promise<string | undefined> {
-    await this.#pausingSwitch()
+    await this.#switchWithoutHost()
     return this.#serving?.host.checkConfig(values)
   }
 
   /** Lists the configuration values that the running code does not read. Empty if no host is running. */
   async unreadConfig(values: ConfigValues): Promise<readonly string[]> {
-    await this.#pausingSwitch()
+    await this.#switchWithoutHost()
     return (await this.#serving?.host.unreadConfig(values)) ?? []
   }
 
@@ -251,8 +251,8 @@ export class HostManager {
    *
    * @throws InstarError Stopped if the pause lasts longer than `timeoutMs`
    */
-  async waitOutPause(timeoutMs: number): Promise<void> {
-    const switching = this.#pausingSwitch()
+  async waitForNextHost(timeoutMs: number): Promise<void> {
+    const switching = this.#switchWithoutHost()
     if (switching === undefined) return
     if ((await Promise.race([switching, delay(timeoutMs, 'late', { ref: false })])) === 'late')
       throw new InstarError(
@@ -262,7 +262,7 @@ export class HostManager {
   }
 
   /** Returns the running switch if no host serves meanwhile. */
-  #pausingSwitch(): Promise<SwitchResult> | undefined {
+  #switchWithoutHost(): Promise<SwitchResult> | undefined {
     return this.#serving === undefined ? this.#runningSwitch?.done : undefined
   }
 

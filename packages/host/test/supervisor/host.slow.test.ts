@@ -357,13 +357,13 @@ describe('switching hosts', () => {
     ['fails', () => upgradePlan('hanging')]
   ])('lets a request wait for the next host if the switch %s', async (_, plan) => {
     await up()
-    const listed = requestInPause(plan(), () => manager.waitOutPause(60_000).then(() => manager.timers().list(1)))
+    const listed = requestInPause(plan(), () => manager.waitForNextHost(60_000).then(() => manager.timers().list(1)))
     expect(await listed).toEqual([])
   })
 
   it('stops the wait of a request if the pause is long', async () => {
     await up()
-    await expect(requestInPause(upgradePlan('hanging'), () => manager.waitOutPause(1))).rejects.toMatchObject({
+    await expect(requestInPause(upgradePlan('hanging'), () => manager.waitForNextHost(1))).rejects.toMatchObject({
       code: 'Stopped',
       message: expect.stringContaining('being replaced') as unknown
     })

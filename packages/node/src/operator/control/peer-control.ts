@@ -95,7 +95,7 @@ const hostPauseMsMax = 20_000
 export interface PeerControllerInit extends ServiceConfigControlInit {
   readonly config: PeerConfiguration
   readonly logPath: string
-  readonly host: Pick<ClassDriver, 'serving' | 'waitOutPause' | 'timers' | 'outbox' | 'deadLetters'>
+  readonly host: Pick<ClassDriver, 'serving' | 'waitForNextHost' | 'timers' | 'outbox' | 'deadLetters'>
   readonly reporter: StatusReporter
   readonly history: RollOutHistoryRecorder
   readonly trust: TrustService
@@ -259,7 +259,7 @@ export class PeerController {
   async #waitForHost(): Promise<PeerControllerInit['host'] | undefined> {
     const { driver, host } = this.#init
     if (!host.serving && driver.lastServed()?.plan.object.program !== undefined) return undefined
-    await host.waitOutPause(hostPauseMsMax)
+    await host.waitForNextHost(hostPauseMsMax)
     return host
   }
 

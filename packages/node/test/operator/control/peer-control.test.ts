@@ -9,7 +9,13 @@ function createController(object: { readonly program?: object }): PeerController
   }
   return new PeerController({
     driver: { serving: false, lastServed: () => ({ plan: { object } }) },
-    host: { serving: false, waitOutPause: () => Promise.resolve(), timers: refuse, outbox: refuse, deadLetters: refuse }
+    host: {
+      serving: false,
+      waitForNextHost: () => Promise.resolve(),
+      timers: refuse,
+      outbox: refuse,
+      deadLetters: refuse
+    }
   } as unknown as PeerControllerInit)
 }
 
