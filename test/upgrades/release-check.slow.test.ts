@@ -3,6 +3,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { createServer, type AddressInfo } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
 import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
+import { extendTimeouts } from './extend-timeouts.js'
 
 const notes = `import { command, defineClass, defineContract, query } from '@instar/simulator-runtime'
   import * as z from 'zod'
@@ -35,6 +36,7 @@ async function startAuthor(files: Record<string, string>) {
 }
 
 test('a patch that loses data is refused, unless the author skips the check, which the signers see', async () => {
+  extendTimeouts()
   const { author } = await startAuthor({
     'shouts.ts': patch("async get(id) { return (await super.get(id))?.concat('!') ?? null }"),
     'moves.ts': patch("get notes() { return this.ctx.state.sublevel('moved') }")
@@ -58,6 +60,7 @@ test('a patch that loses data is refused, unless the author skips the check, whi
 })
 
 test('the check sends no traffic, ends in time, and stops nothing if it cannot run', async () => {
+  const restoreTimeouts = extendTimeouts()
   let connections = 0
   const server = createServer(socket => void (connections++, socket.destroy())).listen(0, '127.0.0.1')
   onTestFinished(() => void server.close())
@@ -81,11 +84,13 @@ test('the check sends no traffic, ends in time, and stops nothing if it cannot r
   expect(await author.succeed('release calls.ts --dry-run')).toContain('Checked: no lost data')
   expect(await author.succeed('call get sent')).toMatch(/^null/)
 
+  restoreTimeouts()
   const hung = await author.run('release hangs.ts --dry-run')
   expect(hung).toMatchObject({ code: 0, out: expect.stringContaining('could not run: the time ran out') as string })
 })
 
 test('a longer check of the same two bundles replaces the short one, and a specification is used', async () => {
+  extendTimeouts()
   const { author } = await startAuthor({
     'same.ts': patch(''),
     'other.ts': patch('unused() {}'),
