@@ -58,7 +58,8 @@ const readFields = (file: string) =>
 const ofOldest = readFields('fields-of-0.3.0.json')
 const additions = {
   '0.4.0': readFields('fields-new-in-0.4.0.json'),
-  '0.5.0': readFields('fields-new-in-0.5.0.json')
+  '0.5.0': readFields('fields-new-in-0.5.0.json'),
+  '0.6.0': readFields('fields-new-in-0.6.0.json')
 }
 
 /** Returns the fields and values that 0.3.0 does not know, and that no feature covers. A released feature covers only what it had then. */

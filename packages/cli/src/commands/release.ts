@@ -75,7 +75,7 @@ export function addReleaseCommand(program: CliCommand): void {
       'instar release docker://miniflux/miniflux:2.3.0',
       'instar release compose.yaml',
       'instar release ./shop-2 --migrations migrations',
-      'instar release --instar ./instar-0.6.0-linux-x64.tgz',
+      'instar release --instar ./instar-0.7.0-linux-x64.tgz',
       'instar release ./notes-2 -- ./notes serve --dir {data} --port {port}'
     )
     .run(async (io, words: SourceArguments, given: ReleaseOptions & SourceOptions & TicketOptions) => {

@@ -1,5 +1,5 @@
 /** This release of Instar. A test compares it with every `package.json`. */
-export const instarVersion: string = '0.6.0'
+export const instarVersion: string = '0.7.0'
 
 /**
  * Returns the first release with the same minor version, such as `0.4.0` for `0.4.2`. Releases with the same minor version have the same
