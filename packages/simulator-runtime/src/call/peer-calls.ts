@@ -3,7 +3,7 @@ import { callPayloadBytesMax, decodeValue, encodeValue } from '../codec/codec.js
 import type { Contract, Method, MethodKind, StubOf } from '../contract/contract.js'
 import type { HostCallRequest, HostRuntimeInit, OutgoingCall } from '../host-types.js'
 import type { OutboxCall } from '../outbox/outbox-call.js'
-import { validateWithSchema } from '../code/validate.js'
+import { limitIssues, validateWithSchema } from '../code/validate.js'
 import { findInheritedCallConverters, resolveCalledContract } from '../code/inherited-calls.js'
 import type { Facade, FacadeCode } from '../code/facade.js'
 import { createOutOfContractError, formatFacadeName } from '../code/call-errors.js'
@@ -96,7 +96,7 @@ export async function callPeer(call: PeerCall, init: PeerCallInit, signal: Abort
   const result = decodeValue(bytes)
   const inherited = findInheritedCallConverters(facade, contract)?.methods.find(each => each.old === name)
   return validateWithSchema(
-    method.output['~standard'],
+    limitIssues(method.output),
     inherited === undefined ? result : inherited.result.down(result),
     problem =>
       createOutOfContractError(
@@ -131,7 +131,7 @@ export function assertValidQueuedCall({
 }: Omit<PeerCall, 'facade'> & { readonly facade: FacadeCode }): void {
   if (!/^[\x21-\x7e]{1,128}$/.test(peer))
     throw createOutOfContractError(facade, name, 'ctx.after was not given the id of a peer')
-  const valid = validateWithSchema(method.input['~standard'], args, problem =>
+  const valid = validateWithSchema(limitIssues(method.input), args, problem =>
     createOutOfContractError(facade, name, `it sent ${contract.name}.${name} with invalid arguments: ${problem}`)
   )
   // Do not wait for an asynchronous validator, because the receiver checks the arguments too.

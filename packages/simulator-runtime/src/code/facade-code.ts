@@ -15,7 +15,7 @@ import type { ReverseDefinition } from '../definition/reverse.js'
 import type { Mapping } from '../definition/twin.js'
 import { deriveExtension } from '../definition/derive/derive.js'
 import type { FacadeCode, FacadeMethod, ShadowMethod, ShadowMethodTable } from './facade.js'
-import { validateWithSchema } from './validate.js'
+import { limitArgumentIssues, limitIssues, validateWithSchema } from './validate.js'
 import { compileCollections, createEntryValidator } from '../collections/collection-type.js'
 
 // The following functions each extract one part of a bundle's default export. They throw a TypeError if that part is missing.
@@ -287,8 +287,8 @@ function buildFacadeCode(
     methods.set(name, {
       name,
       kind: method.kind,
-      input: code.inputs?.get(name) ?? method.input['~standard'],
-      output: method.output['~standard'],
+      input: limitArgumentIssues(contract, name, method, code.inputs?.get(name)),
+      output: limitIssues(method.output),
       http: method.http,
       grpc: method.grpc,
       disallowed,

@@ -1,12 +1,50 @@
 import { messageOf } from '@instar/formats'
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import { callPayloadBytesMax, encodeValue } from '../codec/codec.js'
+import { isLargeValue, validateUntilFirstIssue } from '../contract/bounded-validation.js'
+import type { Contract, Method } from '../contract/contract.js'
+import { createRouteInputValidator, type RouteValidators } from '../contract/route-input.js'
+import { inspectContract } from '../definition/derive/shapes/inspect.js'
+import { createValidatorWithoutTransforms } from '../definition/derive/values.js'
 import type { FacadeCode, FacadeMethod } from './facade.js'
 import { createOutOfContractError } from './call-errors.js'
 
+type Standard = StandardSchemaV1['~standard']
+
+/** Returns the standard interface of a validator, which reports only the first few issues of a large value. */
+export function limitIssues(validator: StandardSchemaV1): Standard {
+  const standard = validator['~standard']
+  return replaceValidate(standard, value =>
+    isLargeValue(value) ? validateUntilFirstIssue(validator, value) : standard.validate(value)
+  )
+}
+
+/**
+ * Like {@link limitIssues}, for the arguments of a method. A bundle wraps the validators of routes and of derived simulation objects, and
+ * its wrappers may collect all issues. So the host creates its own wrappers when the first large value arrives.
+ * @param derived the validator of a derived simulation object, which skips transforms
+ */
+export function limitArgumentIssues(contract: Contract, name: string, method: Method, derived?: Standard): Standard {
+  const { input, http } = method
+  const given = derived ?? input['~standard']
+  let own: Standard | undefined
+  function createOwn(): Standard {
+    const { parts } = input['~standard'] as { readonly parts?: RouteValidators }
+    const validator = parts && http ? createRouteInputValidator(http.path, parts) : input
+    const limited = replaceValidate(given, value => validateUntilFirstIssue(validator, value))
+    const shape = derived && inspectContract(contract)[name]?.input
+    return shape === undefined ? limited : createValidatorWithoutTransforms({ '~standard': limited }, shape)
+  }
+  return replaceValidate(given, value => (isLargeValue(value) ? (own ??= createOwn()) : given).validate(value))
+}
+
+function replaceValidate(standard: Standard, validate: Standard['validate']): Standard {
+  return Object.create(standard, { validate: { value: validate } }) as Standard
+}
+
 /** Validates a value. Returns a promise only if the validator is asynchronous, because every promise would delay the call. */
 export function validateWithSchema<T>(
-  schema: StandardSchemaV1['~standard'],
+  schema: Standard,
   value: unknown,
   createError: (problem: string) => Error
 ): T | Promise<T> {

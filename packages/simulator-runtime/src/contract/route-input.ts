@@ -1,4 +1,5 @@
 import type { StandardJSONSchemaV1, StandardSchemaV1 } from '@standard-schema/spec'
+import { validateWithFewIssues } from './bounded-validation.js'
 import { listPathParameters } from './route-url.js'
 
 /** The validators of a route's query parameters and body. */
@@ -37,8 +38,8 @@ function validate(
   if (!isRecord(given)) return toFailureResult('a route takes one object with its path parameters, query and body')
   const checks = [
     ...names.map(name => checkParameter(given[name])),
-    query === undefined ? checkQuery(given['query']) : query['~standard'].validate(given['query'] ?? {}),
-    body === undefined ? { value: undefined } : body['~standard'].validate(given['body'])
+    query === undefined ? checkQuery(given['query']) : validateWithFewIssues(query, given['query'] ?? {}),
+    body === undefined ? { value: undefined } : validateWithFewIssues(body, given['body'])
   ]
   const keys = [...names, 'query', 'body']
   if (!checks.some(each => each instanceof Promise)) return combine(keys, checks as ValidationResult[])

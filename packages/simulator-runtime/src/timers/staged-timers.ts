@@ -5,7 +5,7 @@ import type { TimerOptions } from '../definition/timer.js'
 import type { Facade } from '../code/facade.js'
 import { hasChangedMethod } from '../code/call-conversion.js'
 import { createOutOfContractError } from '../code/call-errors.js'
-import { validateWithSchema } from '../code/validate.js'
+import { limitIssues, validateWithSchema } from '../code/validate.js'
 import { toStagedCallPrefix } from '../outbox/outbox-call.js'
 import type { ByteKey, WriteLayer } from '../state/write-layer.js'
 import type { CommandStateAccess } from '../state/request-access.js'
@@ -163,7 +163,7 @@ function encodeTimerArguments(
 ): Uint8Array {
   const refuse = (problem: string): Error =>
     createOutOfContractError(facade, 'ctx.setTimer', `the arguments for ${method} ${problem}`)
-  const valid = validateWithSchema(input['~standard'], args, problem => refuse(`are invalid: ${problem}`))
+  const valid = validateWithSchema(limitIssues(input), args, problem => refuse(`are invalid: ${problem}`))
   // Do not wait for an asynchronous validator, because the arguments are validated again when the timer runs.
   if (valid instanceof Promise) valid.catch(() => undefined)
   const bytes = encodeValue(args)
