@@ -13,7 +13,9 @@ const repairsMax = 200
  * must be present becomes null if it may, and otherwise takes its parent with it. Returns `undefined` if nothing valid remains.
  */
 export function fitValue(validator: StandardSchemaV1, value: unknown): unknown {
-  const listFaults = (candidate: unknown): Path[] => (validateNow(validator, candidate).issues ?? []).flatMap(toPaths)
+  // A repair needs all issues, also of a large value. `validateNow` cannot stop a validator early that shows only its standard interface.
+  const complete: StandardSchemaV1 = { '~standard': validator['~standard'] }
+  const listFaults = (candidate: unknown): Path[] => (validateNow(complete, candidate).issues ?? []).flatMap(toPaths)
   let [fitted, faults] = [value, listFaults(value)]
   for (let count = 0; faults[0] !== undefined; count++) {
     if (count === repairsMax) return undefined

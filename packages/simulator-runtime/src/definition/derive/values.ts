@@ -1,6 +1,7 @@
 // Functions that validate, compare and create values, based on the shapes of their validators.
 
 import type { StandardSchemaV1 } from '@standard-schema/spec'
+import { validateWithFewIssues } from '../../contract/bounded-validation.js'
 import {
   formatLiteral,
   isNullishShape,
@@ -57,7 +58,7 @@ export function findPathOfLostArrayItem(given: readonly unknown[], other: readon
 
 /** Runs a validator that must be synchronous, as those of a collection are. @throws TypeError if it returns a promise */
 export function validateNow(validator: StandardSchemaV1, value: unknown): StandardSchemaV1.Result<unknown> {
-  const result = validator['~standard'].validate(value)
+  const result = validateWithFewIssues(validator, value)
   if (!(result instanceof Promise)) return result
   // Prevent an unhandled rejection. The error thrown below reports the problem.
   result.catch(() => undefined)
