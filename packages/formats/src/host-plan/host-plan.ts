@@ -350,7 +350,10 @@ export interface CollectionCatalog {
   readonly indexes: Readonly<Record<string, string>>
   /** A hash of the types with which each collection was last served, by its name. */
   readonly types?: Readonly<Record<string, string>>
-  /** The unique indexes from before the last upgrade. They are no longer maintained. A rollback reads them to learn which of two duplicates is older. */
+  /**
+   * The unique indexes from before the last upgrade. They are no longer maintained. A rollback reads them to learn which of two duplicates
+   * is older. After a sweep, the list also has the first owners that the conversion has recorded.
+   */
   readonly former?: Readonly<Record<string, string>>
   /** The version that was rolled back. Set until the entries have been fitted to the old version's collections. */
   readonly rolledBackFrom?: number
@@ -376,6 +379,8 @@ export interface UnfinishedConversion extends CodeRef {
   readonly oldIndexes: Readonly<Record<string, string>>
   /** The key prefix of each index that has the same rows in both versions, by its id in the old version. */
   readonly sharedIndexes: Readonly<Record<string, string>>
+  /** The key prefix with the first owners of the old unique values, if a revert has taken it over from the finished conversion. */
+  readonly owners?: string
 }
 
 /** What a derived upgrade does with each collection of its two classes. */

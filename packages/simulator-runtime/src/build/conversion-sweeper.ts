@@ -12,7 +12,7 @@ import { ConversionLayer } from '../conversion/conversion-layer.js'
 import type { ConvertingDatabase } from '../conversion/converting-database.js'
 import {
   findConversionToUndo,
-  removeConversion,
+  finishConversion,
   reopenConversion,
   type ConvertingUpgrade
 } from '../record/conversion-records.js'
@@ -126,7 +126,7 @@ export class ConversionSweeper {
       if (due === undefined || layer === undefined) return
       await this.#move(layer, 'forward', signal)
       if (layer.cursor !== layer.end) return
-      await lane.runExclusive(() => simulations.storeMeta(removeConversion(simulations.meta, due), store))
+      await lane.runExclusive(() => simulations.storeMeta(finishConversion(simulations.meta, due), store))
       log.info({ version: due.version }, 'all entries have their new form')
       onFinished()
     }

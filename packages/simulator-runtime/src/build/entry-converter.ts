@@ -20,11 +20,13 @@ export class MappingKeyConflictError extends Error {
   /**
    * @param owner the key of the old entry whose conversion wrote the conflicting key first
    * @param conflict what the two entries do
+   * @param output the conflicting key, and the value that the entry `key` would write there
    */
   constructor(
     readonly owner: ByteKey,
     readonly key: ByteKey,
-    conflict = 'write the same key of the new state'
+    conflict = 'write the same key of the new state',
+    readonly output?: readonly [key: ByteKey, value: Buffer]
   ) {
     super(`the entries ${formatStateKey(owner)} and ${formatStateKey(key)} ${conflict}`)
   }
@@ -67,7 +69,7 @@ export class EntryConverter {
     if (check !== undefined) return
     const targetKey = stateMapping.toTargetKey(key)
     const writes = await this.#callMapping(key, value)
-    for (const written of writes.keys()) this.#assertFree(written, key, isMapped)
+    for (const output of writes) this.#assertFree(output, key, isMapped)
     for (const [written, bytes] of writes) {
       built.bufferWrite(written, bytes)
       if (written !== targetKey) this.#writeNote(`o!${written}`, Buffer.from(key, 'latin1'))
@@ -149,15 +151,15 @@ export class EntryConverter {
     this.#readers.set(read, readers)
   }
 
-  #assertFree(written: ByteKey, key: ByteKey, isMapped: (key: ByteKey) => boolean): void {
-    const { read, stateMapping } = this.#init
+  #assertFree(output: readonly [ByteKey, Buffer], key: ByteKey, isMapped: (key: ByteKey) => boolean): void {
+    const [[written], { read, stateMapping }] = [output, this.#init]
     const owner = this.#ownerOf(written)
     if (owner !== undefined && owner !== key)
-      throw new MappingKeyConflictError(owner, key, stateMapping.describeConflict?.(written))
+      throw new MappingKeyConflictError(owner, key, stateMapping.describeConflict?.(written), output)
     if (owner === key || written === stateMapping.toTargetKey(key)) return
     const resident = stateMapping.toSourceKey(written)
     if (resident === undefined || !isMapped(resident) || read(resident) === undefined) return
-    if (this.#writesOf(resident).includes(written)) throw new MappingKeyConflictError(resident, key)
+    if (this.#writesOf(resident).includes(written)) throw new MappingKeyConflictError(resident, key, undefined, output)
   }
 
   #writesOf(key: ByteKey): readonly ByteKey[] {

@@ -9,6 +9,7 @@ import type { StateAccess } from '../state/access.js'
 import { buildInitialState } from './initial-state.js'
 import type { ByteKey, WriteLayer } from '../state/write-layer.js'
 import { stripKeySpacePrefix, toConversionRecordsPrefix, toKeySpacePrefix } from '../state/key-spaces.js'
+import { chainEntryIterators } from '../state/merged-entries.js'
 import { PrefixedStateView, toDecodedStateKey, toDecodedStateValue } from '../state/view.js'
 import { mountCollections, type MountedCollection } from '../collections/catalog.js'
 import { createCollectionViews } from '../collections/collection-view.js'
@@ -39,13 +40,27 @@ export interface StateMapping {
   findRelatedKey(source: ByteKey): ByteKey | undefined
   /** Says what two entries do that both write this key, if there is more to say than that. */
   describeConflict?(written: ByteKey): string | undefined
-  /** Present if a conflict must not fail the conversion. Returns the key under which the later of the two entries is set aside. */
-  toAsideKey?: ((source: ByteKey) => ByteKey) | undefined
+  /** Present if two entries that write the same key must not fail the conversion. */
+  readonly conflicts?: KeyConflictRules | undefined
   apply(
     source: ByteKey,
     value: Buffer,
     states: { readonly old: StateAccess; readonly made: StateAccess }
   ): void | Promise<void>
+}
+
+/** What a rollback does with two entries that write the same key of the old state. */
+export interface KeyConflictRules {
+  /** Returns the key under which the losing entry is set aside. */
+  readonly toAsideKey: (source: ByteKey) => ByteKey
+  /** Whether the entry `key` had the contested key before the upgrade, and its rival `owner` had not. `built` reads the old state. */
+  readonly displaces: (conflict: KeyConflict, built: StateAccess) => Promise<boolean>
+}
+
+interface KeyConflict {
+  readonly owner: ByteKey
+  readonly key: ByteKey
+  readonly output?: readonly [key: ByteKey, value: Buffer] | undefined
 }
 
 /** Key prefixes of the source state, the target state, and the build's bookkeeping notes. */
@@ -86,6 +101,8 @@ interface RollbackMappingOptions {
   readonly reader: StateAccess
   readonly fits: boolean
   readonly newState?: PrefixedStateView
+  /** Loads the transform of the upgrade. It is called only if two entries write the same key. */
+  readonly loadForward: () => Promise<EntriesTransform | undefined>
 }
 
 /**
@@ -98,19 +115,27 @@ export function createRollbackStateMapping(
   { entries, pastEntries }: ReverseEntries,
   prefixes: StateBuildKeyPrefixes & { readonly past: ByteKey; readonly aside: ByteKey },
   collections: ConvertedCollections,
-  { initial, reader, fits, newState }: RollbackMappingOptions
+  { initial, reader, fits, newState, loadForward }: RollbackMappingOptions
 ): StateMapping {
   // In a rollback, the conversion runs backwards: it reads the new state and writes the old state.
   const { new: source, old: made, past, aside, notes } = prefixes
   const toAsideKey = (key: ByteKey): ByteKey => aside + stripKeySpacePrefix(key)
   const newCollections = createCollectionViews(reader, collections.new)
+  const displaces: KeyConflictRules['displaces'] = async ({ owner, key, output }, built) => {
+    if (output === undefined) return false
+    // The upgrade has moved the owner to the key that its transform writes. If that transform cannot tell, an unchanged key decides.
+    const moved = await listForwardKeys(await loadForward(), output, { old: made, new: source }, collections, built)
+    const isOwner = (each: ByteKey): boolean =>
+      moved.size === 0 ? replacePrefix(each, source, made) === output[0] : moved.has(each)
+    return isOwner(key) && !isOwner(owner)
+  }
   return {
     ...createKeyTranslators({ old: source, new: made, notes }),
     findRelatedKey: key => replacePrefix(key, source, past) ?? replacePrefix(key, past, source),
     sources: pastEntries === undefined ? [source] : [source, past],
     notes,
     initial,
-    toAsideKey: fits ? toAsideKey : undefined,
+    conflicts: fits ? { toAsideKey, displaces } : undefined,
     apply: (key, value, access) => {
       const setAside = (): void => void access.made.write(toAsideKey(key), value)
       const transform = key.startsWith(source) ? entries : pastEntries
@@ -124,6 +149,38 @@ export function createRollbackStateMapping(
       })
     }
   }
+}
+
+/** Lists the keys of the new state to which an upgrade converts an old entry. It stores nothing, and never throws. */
+async function listForwardKeys(
+  forward: EntriesTransform | undefined,
+  [key, value]: readonly [ByteKey, Buffer],
+  prefixes: OldAndNew<ByteKey>,
+  collections: ConvertedCollections,
+  old: StateAccess
+): Promise<ReadonlySet<ByteKey>> {
+  const keys = new Set<ByteKey>()
+  const made: StateAccess = {
+    read: () => undefined,
+    write: written => void keys.add(written),
+    entries: () => chainEntryIterators([]),
+    begin: () => undefined,
+    end: () => undefined
+  }
+  const types = new Map(collections.new.map(({ type }) => [type.name, type]))
+  try {
+    await forward?.entries(new LazyStateEntry(stripKeySpacePrefix(key), value), {
+      oldState: new PrefixedStateView(old, prefixes.old),
+      futureState: new PrefixedStateView(made, ''),
+      newState: new PrefixedStateView(made, prefixes.new),
+      pastState: new PrefixedStateView(made, ''),
+      oldCollections: createCollectionViews(old, collections.old),
+      newCollections: createCollectionViews(made, mountCollections(types, prefixes.new))
+    })
+  } catch {
+    // One entry must not block a rollback (R22).
+  }
+  return keys
 }
 
 /** Translates keys between the source state and the target state by swapping their prefix. */

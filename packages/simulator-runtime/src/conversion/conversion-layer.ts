@@ -6,10 +6,10 @@
 //   loses something, the new value also goes into the extra key space, which reads prefer.
 // - A *rebuilt* collection has all its entries in the conversion's own key space. The old entries under its name are hidden.
 //
-// So while the cursor is at the start, the state below is a complete state of the old version, with right indexes. A rollback only removes
-// the layer. KVolve converts lazily too, but tags each entry with its version (Saur, Dumitraş and Hicks, ICSME 2016).
+// So while the cursor is at the start, the state below is a complete state of the old version, with right indexes. A rollback settles
+// the contested unique values (see `unique-owners.ts`), and removes the layer. KVolve converts lazily too, but tags each entry with its version (Saur, Dumitraş and Hicks, ICSME 2016).
 
-import type { UnfinishedConversion } from '@instar/formats'
+import { isSameJson, type UnfinishedConversion } from '@instar/formats'
 import type { LevelSnapshot } from '@instar/disk/level'
 import { mountIndexes } from '../collections/catalog.js'
 import { listRows, toCollectionPrefix, type MountedIndex } from '../collections/indexes.js'
@@ -17,11 +17,20 @@ import { planEntryWrites } from '../collections/write-entry.js'
 import { Failed } from '../definition/call-refusal.js'
 import type { EntryChunkIterator } from '../state/access.js'
 import { toCursorKey, toKeySpacePrefix, toLossyEntriesKeySpace } from '../state/key-spaces.js'
-import { bulkReadOptions, chainEntryIterators, type ReadOptions } from '../state/merged-entries.js'
+import { bulkReadOptions, chainEntryIterators, iterateEntryChunks, type ReadOptions } from '../state/merged-entries.js'
 import { toPrefixKeyRange, toPrefixUpperBound } from '../state/view.js'
 import { byteKeyToBuffer, WriteLayer, type ByteKey, type ByteKeyRange } from '../state/write-layer.js'
 import type { CollectionConversion } from './collection-conversion.js'
 import type { InPlaceCode } from './layout.js'
+import {
+  displacesRivals,
+  FirstOwners,
+  listUniqueRows,
+  toWaitingPrefix,
+  unknownOwner,
+  type Claim,
+  type UniqueRow
+} from './unique-owners.js'
 
 /** Reads the database, or a layer above it. */
 export interface EntrySource {
@@ -47,10 +56,14 @@ interface ConvertedSegment extends Span {
   readonly conversion: CollectionConversion
   readonly oldIndexes: readonly MountedIndex[]
   readonly sharedIndexes: readonly MountedIndex[]
+  readonly hasUniqueIndex: boolean
 }
 
 /** A part of the state that the conversion treats in one way. */
 type Segment = ConvertedSegment | (Span & { readonly kind: 'plain' | 'rebuilt' })
+
+/** An old form that was removed, with its key in the collection, and with the rows that it had in the old unique indexes. */
+type Removal = { readonly key: ByteKey; readonly old: Buffer; readonly rows: readonly ByteKey[] }
 
 /** A key, with its value in the state below and its value beside that state. At least one of them exists. */
 type StoredForms = readonly [key: ByteKey, below: Buffer | undefined, beside: Buffer | undefined]
@@ -71,6 +84,10 @@ export class ConversionLayer implements EntrySource {
   readonly #cursors = new WeakMap<LevelSnapshot, ByteKey>()
   /** False while the extra key space is known to be empty, which saves a read for each entry. */
   #mayHaveExtra = true
+  readonly #owners: FirstOwners
+  readonly #waitingPrefix: ByteKey
+  /** False while no entry is known to wait for a unique value. */
+  #mayHaveWaiting = true
 
   constructor(record: UnfinishedConversion, code: InPlaceCode, below: EntrySource) {
     this.record = record
@@ -80,6 +97,8 @@ export class ConversionLayer implements EntrySource {
     const extra = toKeySpacePrefix(toLossyEntriesKeySpace(record.space))
     this.#beside = { plain: this.start, converted: extra, rebuilt: toKeySpacePrefix(record.space) }
     this.#segments = listSegments(record, code, { from: this.start, to: this.end })
+    this.#owners = new FirstOwners(record, (writes, key) => this.#readThrough(writes, key))
+    this.#waitingPrefix = toWaitingPrefix(record)
     this.cursor = this.readCursor()
   }
 
@@ -99,10 +118,13 @@ export class ConversionLayer implements EntrySource {
     return this.#segments.filter(each => each.kind === 'rebuilt').map(toRange)
   }
 
-  /** Finds out whether the extra key space is empty. Call it before the first write. */
+  /** Finds out whether the extra key space is empty, and whether an entry waits. Call it before the first write. */
   async inspectExtra(snapshot: LevelSnapshot): Promise<void> {
     const extra = this.#below.entries(toPrefixKeyRange(this.#beside.converted), { ...bulkReadOptions, snapshot })
     this.#mayHaveExtra = (await takeFirst(extra, 1)).length > 0
+    const listWaiting = () =>
+      this.#below.entries(toPrefixKeyRange(this.#waitingPrefix), { ...bulkReadOptions, snapshot })
+    this.#mayHaveWaiting = this.#mayHaveExtra && (await takeFirst(listWaiting(), 1)).length > 0
   }
 
   readCursor(snapshot?: LevelSnapshot): ByteKey {
@@ -154,8 +176,9 @@ export class ConversionLayer implements EntrySource {
       else this.#writeBeside(translated, segment, key, value)
     }
     // Remove all old forms first, because one command can move a unique value from one entry to another.
-    for (const [segment, key] of converted) this.#removeOldForm(translated, segment, key)
+    const removals = converted.map(([segment, key]) => this.#removeOldForm(translated, segment, key))
     for (const [segment, key, value] of converted) this.#addOldForm(translated, segment, key, value)
+    for (const [i, [segment]] of converted.entries()) this.#recordFirstOwner(translated, segment, removals[i])
     return translated
   }
 
@@ -168,9 +191,12 @@ export class ConversionLayer implements EntrySource {
     const part = await takeFirst(this.#iterateForms(span, { ...bulkReadOptions, snapshot }), count)
     for (const forms of part) {
       const [[key, below, beside], value] = [forms, toNewForm(segment, forms)]
-      if (segment.kind === 'converted' && segment.oldIndexes.length > 0) this.#removeOldForm(writes, segment, key)
+      if (segment.kind === 'converted' && segment.oldIndexes.length > 0)
+        this.#recordFirstOwner(writes, segment, this.#removeOldForm(writes, segment, key))
       if (value !== below || writes.entries.has(key)) writes.entries.set(key, value ?? null)
-      if (beside !== undefined) this.#writeBeside(writes, segment, key, null)
+      if (beside === undefined) continue
+      this.#writeBeside(writes, segment, key, null)
+      this.#setWaiting(writes, key, false)
     }
     const [last] = part.at(-1) ?? []
     return this.#toMove(writes, last === undefined ? segment.to : `${last}\0`)
@@ -185,10 +211,33 @@ export class ConversionLayer implements EntrySource {
     const part = await takeFirst(this.#below.entries(range, { ...bulkReadOptions, reverse: true, snapshot }), count)
     for (const [key, value] of part) {
       writes.entries.set(key, null)
-      if (segment.kind === 'converted') this.#addOldForm(writes, segment, key, value)
-      else this.#writeBeside(writes, segment, key, value)
+      if (segment.kind !== 'converted') this.#writeBeside(writes, segment, key, value)
+      else {
+        this.#addOldForm(writes, segment, key, value)
+        // The order of the keys has given these values to this entry, so it must not pass as their first owner.
+        for (const row of listUniqueRows(segment.oldIndexes, writes.get(key)))
+          this.#owners.record(writes, row, unknownOwner)
+      }
     }
     return this.#toMove(writes, part.at(-1)?.[0] ?? segment.from)
+  }
+
+  /**
+   * Gives each waiting entry its old form, if its unique values are free now or were its own before the upgrade. The cursor must be at the
+   * start, and the new version must have ended. Store each result in one batch below this layer, before you take the next one. The new
+   * version's entries stay the same, so a kill does no harm.
+   */
+  async *planSettlement(): AsyncGenerator<WriteLayer> {
+    // A displaced entry can free a value for which another entry waits. So a second round follows, which displaces no entry.
+    for (const mayDisplace of this.#mayHaveWaiting ? [true, false] : []) {
+      const notes = this.#below.entries(toPrefixKeyRange(this.#waitingPrefix), bulkReadOptions)
+      for await (const part of iterateEntryChunks(notes)) {
+        const writes = new WriteLayer()
+        for (const [note] of part)
+          this.#settle(writes, this.start + note.slice(this.#waitingPrefix.length), mayDisplace)
+        if (writes.entries.size > 0) yield writes
+      }
+    }
   }
 
   #toMove(writes: WriteLayer, cursor: ByteKey): CursorMove {
@@ -209,9 +258,30 @@ export class ConversionLayer implements EntrySource {
     return undefined
   }
 
-  #removeOldForm(writes: WriteLayer, { from: prefix, oldIndexes }: ConvertedSegment, key: ByteKey): void {
-    if (oldIndexes.length === 0) writes.entries.set(key, null)
-    else this.#writeWithRows(writes, prefix, oldIndexes, key, null)
+  /** Returns `undefined` if the entry had no row in an old unique index. */
+  #removeOldForm(
+    writes: WriteLayer,
+    { from: prefix, oldIndexes, hasUniqueIndex }: ConvertedSegment,
+    key: ByteKey
+  ): Removal | undefined {
+    const old = oldIndexes.length === 0 ? undefined : this.#readThrough(writes, key)
+    writes.entries.set(key, null)
+    if (old === undefined) return undefined
+    const read = (each: ByteKey) => (each === key ? old : this.#readThrough(writes, each))
+    const rows: ByteKey[] = []
+    for (const [row] of planEntryWrites({ read }, { prefix, indexes: oldIndexes }, key.slice(prefix.length), null)) {
+      writes.entries.set(row, null)
+      if (hasUniqueIndex && oldIndexes.some(each => each.isUnique && row.startsWith(each.prefix))) rows.push(row)
+    }
+    return rows.length === 0 ? undefined : { key: key.slice(prefix.length), old, rows }
+  }
+
+  /** Records an entry as the first owner of the unique values that it no longer has after `writes`. */
+  #recordFirstOwner(writes: WriteLayer, { oldIndexes }: ConvertedSegment, removal: Removal | undefined): void {
+    const left = removal?.rows.filter(row => writes.get(row)?.toString('latin1') !== removal.key) ?? []
+    if (removal === undefined || left.length === 0) return
+    for (const each of listUniqueRows(oldIndexes, removal.old))
+      if (left.includes(each.row)) this.#owners.record(writes, each, removal.key)
   }
 
   /** Stores a value under a key that has no old form. `null` only removes the key from the extra key space. */
@@ -220,11 +290,12 @@ export class ConversionLayer implements EntrySource {
       ? segment.conversion.down(key.slice(segment.from.length), value)
       : {}
     const isStored = bytes !== null && this.#tryToStore(writes, segment, key, bytes, isLossless)
+    if (segment.hasUniqueIndex) this.#setWaiting(writes, key, bytes !== null && !isStored)
     if (value !== null && !(isStored && isLossless)) this.#writeBeside(writes, segment, key, value)
     else if (this.#readBeside(segment, key) !== undefined) this.#writeBeside(writes, segment, key, null)
   }
 
-  /** Returns false, and writes nothing, if a unique index of the old version has no room for the entry. */
+  /** Returns false, and writes nothing, if the entry must wait for a value in a unique index of the old version. */
   #tryToStore(writes: WriteLayer, segment: ConvertedSegment, key: ByteKey, old: Buffer, isLossless: boolean): boolean {
     const { from: prefix, oldIndexes, sharedIndexes } = segment
     const owner = byteKeyToBuffer(key.slice(prefix.length))
@@ -232,7 +303,9 @@ export class ConversionLayer implements EntrySource {
     const missing = listRows(isLossless ? [] : sharedIndexes, key.slice(prefix.length), old).filter(
       ({ row }) => this.#readThrough(writes, row)?.equals(owner) !== true
     )
-    if (missing.some(each => each.index.isUnique)) return false
+    // The new version could still give such a value to another entry.
+    const uncertain = missing.length === 0 ? [] : listUniqueRows(sharedIndexes, old)
+    if (uncertain.some(({ row }) => missing.some(each => each.row === row))) return false
     try {
       if (oldIndexes.length === 0) writes.entries.set(key, old)
       else this.#writeWithRows(writes, prefix, oldIndexes, key, old)
@@ -242,6 +315,65 @@ export class ConversionLayer implements EntrySource {
     }
     for (const { row } of missing) writes.entries.set(row, owner)
     return true
+  }
+
+  #setWaiting(writes: WriteLayer, key: ByteKey, isWaiting: boolean): void {
+    if (!(this.#mayHaveWaiting ||= isWaiting)) return
+    const note = this.#waitingPrefix + key.slice(this.start.length)
+    if (isWaiting) writes.entries.set(note, Buffer.of(1))
+    else if (this.#readThrough(writes, note) !== undefined) writes.entries.set(note, null)
+  }
+
+  #settle(writes: WriteLayer, key: ByteKey, mayDisplace: boolean): void {
+    const segment = this.#findOldSegment(key, this.start)
+    // Instar 0.6.0 does not maintain the notes, so a note can be stale.
+    if (segment?.kind !== 'converted' || this.#readThrough(writes, key) !== undefined) return
+    const [{ from: prefix, conversion }, value] = [segment, this.#readNewForm(writes, segment, key)]
+    const { bytes = null, isLossless = false } = value ? conversion.down(key.slice(prefix.length), value) : {}
+    if (bytes === null) return
+    const indexes = [...segment.oldIndexes, ...segment.sharedIndexes]
+    const contested = listUniqueRows(indexes, bytes).flatMap(row => {
+      const rival = prefix + (this.#readThrough(writes, row.row)?.toString('latin1') ?? key.slice(prefix.length))
+      const isHeld = listUniqueRows([row.index], this.#readThrough(writes, rival)).some(each => each.row === row.row)
+      return isHeld ? { rival, claim: this.#findClaim(writes, segment, row, key, rival) } : []
+    })
+    if (contested.length > 0 && !(mayDisplace && displacesRivals(contested.map(each => each.claim)))) return
+    for (const rival of new Set(contested.map(each => each.rival))) {
+      this.#writeBeside(writes, segment, rival, this.#readNewForm(writes, segment, rival) ?? null)
+      this.#recordFirstOwner(writes, segment, this.#removeOldForm(writes, segment, rival))
+      this.#setWaiting(writes, rival, true)
+    }
+    this.#writeWithRows(writes, prefix, indexes, key, bytes)
+    this.#setWaiting(writes, key, false)
+    if (isLossless) this.#writeBeside(writes, segment, key, null)
+  }
+
+  /** Finds out whether a waiting entry or its rival had a value before the upgrade. */
+  #findClaim(writes: WriteLayer, segment: ConvertedSegment, row: UniqueRow, key: ByteKey, rival: ByteKey): Claim {
+    const owner = this.#owners.find(writes, row) ?? rival.slice(segment.from.length)
+    const [isEntry, isRival] = [key, rival].map(each =>
+      owner === unknownOwner ? this.#restoresUniqueValues(writes, segment, each) : each === segment.from + owner
+    )
+    return isEntry === isRival ? undefined : isEntry === true ? 'entry' : 'rival'
+  }
+
+  /** Whether `down` and then `up` give an entry its own unique values again. That holds for each entry that has kept them since the upgrade. */
+  #restoresUniqueValues(writes: WriteLayer, segment: ConvertedSegment, key: ByteKey): boolean {
+    const [{ conversion }, value] = [segment, this.#readNewForm(writes, segment, key)]
+    const indexes = conversion.types.new.indexes.map(each => ({ ...each, prefix: `${each.name}!` }))
+    const list = (bytes: Buffer | null | undefined) => listUniqueRows(indexes, bytes).map(each => each.row)
+    try {
+      const old = value && conversion.down(key.slice(segment.from.length), value).bytes
+      return isSameJson(list(value), list(old && conversion.up(old)))
+    } catch {
+      // The upgrade cannot have produced an entry for which `up` throws.
+      return false
+    }
+  }
+
+  #readNewForm(writes: WriteLayer, segment: ConvertedSegment, key: ByteKey): Buffer | undefined {
+    const beside = this.#readThrough(writes, this.#toKeyBeside(segment, key))
+    return toNewForm(segment, [key, this.#readThrough(writes, key), beside])
   }
 
   #writeWithRows(
@@ -323,7 +455,8 @@ function listSegments(record: UnfinishedConversion, { conversions }: InPlaceCode
       mountIndexes(indexes, record.oldIndexes),
       mountIndexes(indexes, record.sharedIndexes)
     ]
-    return { kind: 'converted', ...span, conversion, oldIndexes, sharedIndexes }
+    const hasUniqueIndex = indexes.some(each => each.isUnique)
+    return { kind: 'converted', ...span, conversion, oldIndexes, sharedIndexes, hasUniqueIndex }
   }
   const collections = [...kept, ...converted, ...rebuilt].map(toSegment).sort((a, b) => (a.from < b.from ? -1 : 1))
   const untypedBefore = (i: number): Segment => ({

@@ -30,7 +30,13 @@ import {
   writeMetaRecord,
   type StateOwner
 } from '../record/meta-record.js'
-import { createEntryByEntryTransform, createKeySpaceView, runTransform, type StateTransformTask } from './transform.js'
+import {
+  createEntryByEntryTransform,
+  createKeySpaceView,
+  loadForwardTransform,
+  runTransform,
+  type StateTransformTask
+} from './transform.js'
 import { mountCollections } from '../collections/catalog.js'
 import { createCollectionViews } from '../collections/collection-view.js'
 import { mountSourceCollections, prepareCollectionsForChange, reconcileCollections } from './reconcile-collections.js'
@@ -84,7 +90,7 @@ export async function applyHostPlanToState(init: ApplyHostPlanInit): Promise<Sta
       if (change.inPlace !== undefined) await changeStateInPlace(init, change, change.inPlace)
       else if (change.made !== undefined) await buildChangedState(init, change, change.made, stored.meta)
       await convertStoredCallsForChange(init, init.code, change)
-      const catalogs = to === init.plan.object.version ? await prepareCollectionsForChange(init, change) : {}
+      const catalogs = await prepareCollectionsForChange(init, change)
       stored = await change.record(catalogs)
       const { step } = change
       if (step !== undefined && !('transform' in step && step.transform === 'none'))
@@ -234,7 +240,7 @@ async function createUpgradeWork(
 
 async function createReverseWork(
   init: ApplyHostPlanInit,
-  { from, to }: StateVersionChange,
+  { from, to, step }: StateVersionChange,
   made: NewKeySpaces
 ): Promise<StateTransformTask> {
   const reverse = init.code.reverse.get(from.current)
@@ -268,6 +274,11 @@ async function createReverseWork(
   const initial = await buildInitialState(init.db, { initialize, collections: reverse.collections.old }, old)
   return states =>
     createEntryByEntryTransform(
-      createRollbackStateMapping(entries, prefixes, collections, { initial, reader: states.old, fits })
+      createRollbackStateMapping(entries, prefixes, collections, {
+        initial,
+        reader: states.old,
+        fits,
+        loadForward: () => loadForwardTransform(init, step)
+      })
     )(states)
 }

@@ -14,13 +14,14 @@ import type { HostRuntimeInit } from '../host-types.js'
 import { toConversionRecordsPrefix, toKeySpacePrefix, toLossyEntriesKeySpace } from '../state/key-spaces.js'
 import { iterateEntryChunks } from '../state/merged-entries.js'
 import type { StoredMetaRecord } from '../state/meta.js'
+import { writeBatchSynced } from '../state/store.js'
 import { PrefixedStateView, subtractPrefixes, toPrefixKeyRange } from '../state/view.js'
 import { WriteLayer } from '../state/write-layer.js'
 import { toCollectionPrefix } from '../collections/indexes.js'
 import type { InPlaceChange, StateVersionChange } from '../record/changes.js'
 import { writeMetaRecord } from '../record/meta-record.js'
 import type { CollectionsInit } from './reconcile-collections.js'
-import { createEntryByEntryTransform, runTransform } from './transform.js'
+import { createEntryByEntryTransform, loadForwardTransform, runTransform } from './transform.js'
 
 export interface ConversionsInit extends CollectionsInit, Pick<HostRuntimeInit, 'load'> {
   readonly db: ConvertingDatabase
@@ -65,18 +66,23 @@ export async function rewindConversion(init: ConversionsInit, stored: StoredMeta
 }
 
 /**
- * Unmounts a conversion whose cursor is at the start. Then converts its rebuilt data back, over the old entries that it has hidden. A
- * kill does no harm: the conversion is still recorded, and still hides those entries.
+ * Unmounts a conversion whose cursor is at the start, and settles its contested unique values. Then converts its rebuilt data back, over
+ * the old entries that it has hidden. A kill does no harm: the conversion is still recorded, and still hides those entries.
  */
 export async function undoInPlace(
   init: ConversionsInit,
-  { from, to, made }: StateVersionChange,
+  { from, to, made, step }: StateVersionChange,
   { code, conversion }: InPlaceChange,
   name: string
 ): Promise<void> {
   const { db } = init
-  const [converted, hidden] = [db.fork(), db.findLayer(conversion)?.hiddenRanges ?? []]
+  const [converted, layer] = [db.fork(), db.findLayer(conversion)]
+  invariant(layer !== undefined, 'a conversion is mounted before it is undone')
   db.unmount()
+  for await (const writes of layer.planSettlement()) {
+    init.signal.throwIfAborted()
+    await writeBatchSynced(db, writes)
+  }
   if (made === undefined) return
   const entries = init.code.reverse.get(from.current)?.entries
   invariant(entries !== undefined, 'a derived upgrade has a reverse transform by entries')
@@ -97,14 +103,20 @@ export async function undoInPlace(
   }
   // An interrupted attempt may have set entries aside already.
   const extra = conversion.layout.converted.map(each => toCollectionPrefix(aside, each))
-  const stale = [...hidden, ...subtractPrefixes(toPrefixKeyRange(aside), extra)]
+  const stale = [...layer.hiddenRanges, ...subtractPrefixes(toPrefixKeyRange(aside), extra)]
   await runTransform(init, to.current, name, async states => {
     for (const range of stale)
       for await (const part of iterateEntryChunks(states.old.all(range)))
         for (const [key] of part) await states.built.write(key, null)
     const reader = new OldStateAccessForTransform(converted, states.onReadError)
     const newState = new PrefixedStateView(reader, state)
-    const options = { initial: new WriteLayer(), reader, fits: init.refusesMisfits !== true, newState }
+    const options = {
+      initial: new WriteLayer(),
+      reader,
+      fits: init.refusesMisfits !== true,
+      newState,
+      loadForward: () => loadForwardTransform(init, step)
+    }
     const mapping = createRollbackStateMapping(entries, prefixes, collections, options)
     return createEntryByEntryTransform(refuseWritesToStayingCollections(mapping, conversion.layout, state))(states)
   })

@@ -33,6 +33,7 @@ import { encodeFittingPart } from '../collections/collection-view.js'
 import { computeIndexId, isUniqueIndexId, listRows, type MountedIndex } from '../collections/indexes.js'
 import { decodeStoredValue } from '../collections/stored-value.js'
 import { planEntryWrites } from '../collections/write-entry.js'
+import { displacesRivals, type Claim } from '../conversion/unique-owners.js'
 import type { HostRuntimeInit } from '../host-types.js'
 import { listKeySpaces, stripKeySpacePrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import { iterateEntryChunks } from '../state/merged-entries.js'
@@ -65,8 +66,12 @@ interface Duplicate {
   readonly key: ByteKey
 }
 
+/** The duplicates of one entry. */
+type Duplicates = readonly [Duplicate, ...Duplicate[]]
+
 /**
- * Prepares the collections of the version that the plan serves. Returns the catalogs that the change must record.
+ * Prepares the collections of the version that the plan serves. Returns the catalogs that the change must record. An earlier step of the
+ * same switch only passes the former unique indexes on.
  * @throws InstarError TransformFailed, which names two entries that violate a unique index
  */
 export async function prepareCollectionsForChange(
@@ -76,6 +81,11 @@ export async function prepareCollectionsForChange(
   const { from, to, made, step, inPlace } = change
   const [types, space] = [init.code.object.collections, to.spaces.object]
   const before = from.collections?.[from.spaces.object]
+  if (to.current !== init.plan.object.version) {
+    const former = init.plan.rollBack === undefined ? listFormerIndexes(change, []) : (before?.former ?? {})
+    const isPassed = Object.keys(former).length > 0 && (init.plan.rollBack === undefined || inPlace === undefined)
+    return isPassed ? pickCatalogs(updateCatalog(to, space, { former })) : {}
+  }
   if (init.plan.rollBack !== undefined && inPlace !== undefined)
     return pickCatalogs(
       updateCatalog(to, space, { rolledBackFrom: from.current, fitting: listFitting(types, change, inPlace) })
@@ -88,16 +98,35 @@ export async function prepareCollectionsForChange(
     )
   }
   if (types.size === 0 && before === undefined) return {}
-  const added = await buildMissingIndexes(init, types, to, space, ({ collection: { prefix }, index, owner, key }) => {
-    const { message } = createDuplicateError(index, prefix + owner, prefix + key)
-    const what = `Version ${to.current} of ${init.plan.className} cannot be installed, because ${message}. Correct one of them first.`
-    throw new InstarError('TransformFailed', what)
-  })
-  const maintained = space === from.spaces.object ? listIndexDefinitions(types).map(computeIndexId) : []
-  const former = Object.fromEntries(
-    Object.entries(before?.indexes ?? {}).filter(([id]) => isUniqueIndexId(id) && !maintained.includes(id))
+  const added = await buildMissingIndexes(
+    init,
+    types,
+    to,
+    space,
+    ([
+      {
+        collection: { prefix },
+        index,
+        owner,
+        key
+      }
+    ]) => {
+      const { message } = createDuplicateError(index, prefix + owner, prefix + key)
+      const what = `Version ${to.current} of ${init.plan.className} cannot be installed, because ${message}. Correct one of them first.`
+      throw new InstarError('TransformFailed', what)
+    }
   )
+  const maintained = listIndexDefinitions(types).flatMap(each => indexSpacesOf(to, space)[computeIndexId(each)] ?? [])
+  const former = listFormerIndexes(change, maintained)
   return pickCatalogs(updateCatalog(addIndexesToCatalog(to, space, added), space, { former }))
+}
+
+/** Lists the unique indexes from before a switch, except those in the key spaces that the new version maintains. */
+function listFormerIndexes({ from }: StateVersionChange, maintained: readonly string[]): IndexSpaces {
+  const { indexes = {}, former, types } = from.collections?.[from.spaces.object] ?? {}
+  const unique = Object.entries(indexes).filter(([id, each]) => isUniqueIndexId(id) && !maintained.includes(each))
+  // Only a state that has been served has `types`. Any other one lies between two steps of this switch.
+  return { ...(types === undefined && former), ...Object.fromEntries(unique) }
 }
 
 /** Lists the collections that need no validation after a conversion is undone, because the old types have accepted each write. */
@@ -121,7 +150,7 @@ export async function mountSourceCollections(
   meta: StateMeta,
   space: string
 ): Promise<readonly MountedCollection[]> {
-  const added = await buildMissingIndexes(init, types, meta, space, ({ key }) => key)
+  const added = await buildMissingIndexes(init, types, meta, space, () => false)
   return mountCollections(types, toKeySpacePrefix(space), { ...indexSpacesOf(meta, space), ...added })
 }
 
@@ -194,7 +223,7 @@ class StateRepair {
     const added = nameMissingIndexes(definitions, this.#space, existing, this.#init.random)
     const all = { ...existing, ...added }
     for (const collection of mountCollections(types, prefix, all))
-      await buildIndexes(this.#accesses, collection, added, duplicate => this.#resolve(duplicate))
+      await buildIndexes(this.#accesses, collection, added, duplicates => this.#resolve(duplicates))
     const indexes = Object.fromEntries(definitions.map(computeIndexId).map(id => [id, all[id] as string]))
     const keepsFormer = rolledBackFrom === undefined && Object.keys(former ?? {}).length > 0
     return { indexes, types: fingerprints, ...(keepsFormer && omitUndefined({ former })) }
@@ -221,15 +250,21 @@ class StateRepair {
     }
   }
 
-  /** Removes one of two duplicates, and returns its key. The entry that had the row before the upgrade stays. */
-  async #resolve({ collection, index, row, owner, key }: Duplicate): Promise<ByteKey> {
+  /** Removes either an entry or all its rivals. The entry that had a row before the upgrade stays. */
+  async #resolve(duplicates: Duplicates): Promise<boolean> {
+    const isWinner = displacesRivals(duplicates.map(each => this.#findClaim(each)))
+    for (const { collection, index, owner, key } of isWinner ? duplicates : [duplicates[0]]) {
+      const duplicate = createDuplicateError(index, collection.prefix + owner, collection.prefix + key)
+      await this.#setAside(collection, isWinner ? owner : key, messageOf(duplicate))
+      this.#replace(collection, isWinner ? owner : key, null)
+    }
+    return isWinner
+  }
+
+  #findClaim({ index, row, owner, key }: Duplicate): Claim {
     const [former] = mountIndexes([index], this.#catalog.former ?? {})
-    const rightful = former && this.#accesses.old.read(former.prefix + row.slice(index.prefix.length))
-    const loser = rightful?.toString('latin1') === key ? owner : key
-    const duplicate = createDuplicateError(index, collection.prefix + owner, collection.prefix + key)
-    await this.#setAside(collection, loser, messageOf(duplicate))
-    this.#replace(collection, loser, null)
-    return loser
+    const first = former && this.#accesses.old.read(former.prefix + row.slice(index.prefix.length))?.toString('latin1')
+    return first === key ? 'entry' : first === owner ? 'rival' : undefined
   }
 
   /** Buffers a copy of an entry for the operator. If the entry has been fitted already, its original stays. */
@@ -266,7 +301,7 @@ async function buildMissingIndexes(
   types: CollectionTypes,
   meta: StateMeta,
   space: string,
-  resolve: (duplicate: Duplicate) => ByteKey
+  resolve: (duplicates: Duplicates) => boolean
 ): Promise<IndexSpaces> {
   const added = nameMissingIndexes(listIndexDefinitions(types), space, indexSpacesOf(meta, space), init.random)
   if (Object.keys(added).length === 0) return added
@@ -281,22 +316,25 @@ async function buildMissingIndexes(
 
 /**
  * Writes the rows of those indexes of a collection that have a key space in `spaces`.
- * @param resolve returns the key of the duplicate that gets no row
+ * @param resolve returns whether the later entry gets its rows
  */
 async function buildIndexes(
   accesses: Accesses,
   collection: MountedCollection,
   spaces: IndexSpaces,
-  resolve: (duplicate: Duplicate) => ByteKey | Promise<ByteKey>
+  resolve: (duplicates: Duplicates) => boolean | Promise<boolean>
 ): Promise<void> {
   const [{ built }, indexes] = [accesses, mountIndexes(collection.type.indexes, spaces)]
   if (indexes.length === 0) return
   await forEachEntry(accesses, collection, async (key, bytes) => {
-    for (const { index, row } of listRows(indexes, key, bytes)) {
+    const [rows, duplicates] = [listRows(indexes, key, bytes), new Array<Duplicate>()]
+    for (const { index, row } of rows) {
       const owner = (index.isUnique ? built.read(row)?.toString('latin1') : undefined) ?? key
-      if (owner !== key && (await resolve({ collection, index, row, owner, key })) === key) return
-      built.bufferWrite(row, byteKeyToBuffer(key))
+      if (owner !== key) duplicates.push({ collection, index, row, owner, key })
     }
+    const [first, ...others] = duplicates
+    if (first !== undefined && !(await resolve([first, ...others]))) return
+    for (const { row } of rows) built.bufferWrite(row, byteKeyToBuffer(key))
   })
 }
 

@@ -1,13 +1,16 @@
-import { formatHintToRaiseTimeout, InstarError, messageOf } from '@instar/formats'
+import { formatHintToRaiseTimeout, InstarError, messageOf, type CodeRef } from '@instar/formats'
 import { NewStateAccessForTransform, OldStateAccessForTransform } from '../state/transform-access.js'
 import { ConversionCursor } from '../build/cursor.js'
-import type { StateMapping } from '../build/state-mapping.js'
+import type { KeyConflictRules, StateMapping } from '../build/state-mapping.js'
+import { toBundleDefinition } from '../code/facade-code.js'
+import type { EntriesTransform } from '../definition/entries.js'
 import { EntryConverter, MappingKeyConflictError } from '../build/entry-converter.js'
 import type { HostRuntimeInit } from '../host-types.js'
 import type { HostDatabaseContext } from '../record/meta-record.js'
 import type { StateAccess } from '../state/access.js'
 import { iterateEntryChunks } from '../state/merged-entries.js'
 import { PrefixedStateView, toPrefixKeyRange } from '../state/view.js'
+import type { ByteKey } from '../state/write-layer.js'
 import { findDiskOrSystemError, toStateDatabaseError } from '../state/database.js'
 import { toKeySpacePrefix } from '../state/key-spaces.js'
 
@@ -33,15 +36,16 @@ export function createEntryByEntryTransform(stateMapping: StateMapping): StateTr
     const run = new EntryConverter({ stateMapping, read: key => old.read(key), built })
     for (const [key, value] of stateMapping.initial.entries) built.bufferWrite(key, value)
     const cursor = new ConversionCursor(stateMapping.sources)
+    const contested: ByteKey[] = []
     for (const prefix of stateMapping.sources) {
       for await (const part of iterateEntryChunks(old.all(toPrefixKeyRange(prefix), stateMapping.skipped))) {
         for (const [key, value] of part) {
           try {
             await run.map(key, value, cursor.hasPassed)
           } catch (error) {
-            if (!(error instanceof MappingKeyConflictError) || stateMapping.toAsideKey === undefined) throw error
+            if (!(error instanceof MappingKeyConflictError) || stateMapping.conflicts === undefined) throw error
             run.retract(key)
-            built.bufferWrite(stateMapping.toAsideKey(key), value)
+            contested.push(key)
           }
           cursor.advanceTo(key)
         }
@@ -49,8 +53,48 @@ export function createEntryByEntryTransform(stateMapping: StateMapping): StateTr
       }
       cursor.advanceToNextSource()
     }
+    if (stateMapping.conflicts !== undefined && contested.length > 0)
+      await settleContestedKeys(run, stateMapping.conflicts, contested, { old, built })
     return run
   }
+}
+
+/** Converts the entries whose output another entry has taken. Of each two such entries, one is set aside. */
+async function settleContestedKeys(
+  run: EntryConverter,
+  { toAsideKey, displaces }: KeyConflictRules,
+  keys: readonly ByteKey[],
+  { old, built }: Pick<Parameters<StateTransformTask>[0], 'old' | 'built'>
+): Promise<void> {
+  const setAside = (key: ByteKey): void => {
+    run.retract(key)
+    built.bufferWrite(toAsideKey(key), old.read(key) ?? null)
+  }
+  const settle = async (key: ByteKey): Promise<void> => {
+    try {
+      await run.map(key, old.read(key) as Buffer, () => true)
+    } catch (error) {
+      if (!(error instanceof MappingKeyConflictError)) throw error
+      const isOwner = await displaces(error, old)
+      setAside(isOwner ? error.owner : key)
+      if (isOwner) await settle(key)
+    }
+  }
+  // The decision runs the author's code, which may look values up in the state that was just built.
+  await built.flush()
+  for (const key of keys) {
+    await settle(key)
+    if (built.isFull) await built.flush()
+  }
+}
+
+/** Loads the entry-by-entry transform of the upgrade that a rollback undoes. Returns `undefined` if that upgrade has none. */
+export async function loadForwardTransform(
+  { load }: Pick<HostRuntimeInit, 'load'>,
+  step: CodeRef | undefined
+): Promise<EntriesTransform | undefined> {
+  const definition = step && toBundleDefinition(await load(step))
+  return definition?.instar === 'upgrade' ? definition.entries : undefined
 }
 
 /**

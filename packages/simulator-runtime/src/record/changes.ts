@@ -235,14 +235,11 @@ function* planReverseTransforms(
     const lost = left.map(space => (setsAside && space === from.spaces.object ? toLossyEntriesKeySpace(object) : space))
     const whole = { to: markStatesWithUniqueWrites(back, lost, step.from), made: { object, past: `${object}.none` } }
     const planned = inPlace && conversion ? planUndoInPlace(whole, inPlace, conversion) : whole
-    const record: StateVersionChange['record'] = more =>
-      writeMetaRecord(
-        init,
-        { className: plan.className, meta: { ...planned.to, ...more } },
-        deleteSubscriptionHistoryIds()
-      )
+    const record: StateVersionChange['record'] = more => {
+      now = { ...planned.to, ...more }
+      return writeMetaRecord(init, { className: plan.className, meta: now }, deleteSubscriptionHistoryIds())
+    }
     yield { from, step, record, ...planned }
-    now = planned.to
   }
   if (now.current !== plan.object.version) throw createMissingUpgradeError(now.current, plan)
 }

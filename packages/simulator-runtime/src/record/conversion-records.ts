@@ -9,9 +9,10 @@ import {
   type IndexSpaces
 } from '../collections/catalog.js'
 import type { CollectionTypes } from '../collections/collection-type.js'
-import { computeIndexId, type IndexDefinition } from '../collections/indexes.js'
+import { computeIndexId, isUniqueIndexId, type IndexDefinition } from '../collections/indexes.js'
 import { createKeySpaceNameGenerator } from '../state/key-spaces.js'
 import type { InPlaceCode } from '../conversion/layout.js'
+import { toOwnersKeySpace } from '../conversion/unique-owners.js'
 
 /** The upgrade to one version. */
 export interface ConvertingUpgrade extends CodeRef {
@@ -61,11 +62,23 @@ export function reopenConversion(meta: StateMeta, upgrade: ConvertingUpgrade, ra
     [...sharedIndexIds].flatMap(([id, oldId]) => (current[id] === undefined ? [] : [[oldId, current[id]]]))
   )
   const oldIndexes = nameMissingIndexes(listIndexesOf(types.old, layout.converted), space, sharedIndexes, random)
-  return addConversion(meta, upgrade, { space, oldIndexes, sharedIndexes })
+  const owners = meta.collections?.[meta.spaces.object]?.former?.[toOwnersId(upgrade)]
+  return addConversion(meta, upgrade, { space, oldIndexes, sharedIndexes, ...omitUndefined({ owners }) })
 }
 
-/** Returns the `meta` record without a conversion. */
-export function removeConversion({ conversions = [], ...meta }: StateMeta, { space }: UnfinishedConversion): StateMeta {
+/** Returns the `meta` record after a sweep. The first owners of unique values stay for a revert, until the next upgrade. */
+export function finishConversion(meta: StateMeta, conversion: UnfinishedConversion): StateMeta {
+  const [{ state, version, oldIndexes }, finished] = [conversion, removeConversion(meta, conversion)]
+  if (version !== meta.current || !Object.keys(oldIndexes).some(isUniqueIndexId)) return finished
+  const former = { ...meta.collections?.[state]?.former, [toOwnersId(conversion)]: toOwnersKeySpace(conversion) }
+  return updateCatalog(finished, state, { former })
+}
+
+function toOwnersId({ version }: { readonly version: number }): string {
+  return `owners-${version}`
+}
+
+function removeConversion({ conversions = [], ...meta }: StateMeta, { space }: UnfinishedConversion): StateMeta {
   const others = conversions.filter(each => each.space !== space)
   return others.length === 0 ? meta : { ...meta, conversions: others }
 }
@@ -85,7 +98,10 @@ export function undoConversion(
   const all = Object.entries({ ...oldIndexes, ...sharedIndexes })
   return updateCatalog(removeConversion(meta, conversion), conversion.state, {
     indexes: Object.fromEntries(all.filter(([id]) => !staleIds.includes(id))),
-    former: Object.fromEntries(all.filter(([id]) => staleIds.includes(id)))
+    former: {
+      ...meta.collections?.[conversion.state]?.former,
+      ...Object.fromEntries(all.filter(([id]) => staleIds.includes(id)))
+    }
   })
 }
 
@@ -102,7 +118,7 @@ export function withMaintainedIndexes(meta: StateMeta, conversion: UnfinishedCon
 function addConversion(
   meta: StateMeta,
   { version, bundle, entry, code: { layout, conversions } }: ConvertingUpgrade,
-  spaces: Pick<UnfinishedConversion, 'space' | 'oldIndexes' | 'sharedIndexes'>
+  spaces: Pick<UnfinishedConversion, 'space' | 'oldIndexes' | 'sharedIndexes' | 'owners'>
 ): StateMeta {
   const timeZone = [...conversions.values()].find(each => each.timeZone !== undefined)?.timeZone
   const conversion = {

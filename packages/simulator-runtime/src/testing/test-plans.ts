@@ -70,6 +70,7 @@ export class TestHostPlanBuilder {
   buildPlan(served: TestObjectServedVersions, rollBack?: Rollback['by'], from = served.current + 1): HostPlan {
     const { current, lowest, highest } = served
     const undoneExtensions = rollBack === 'exact' ? this.#listExtensions(current, from) : []
+    const undone = Array.from({ length: Math.max(1, from - current) }, (_, i) => current + 1 + i).reverse()
     const revision = this.revisionOf(current)
     const past = this.#distinctRevisions.filter(each => each < revision && each >= this.revisionOf(lowest)).reverse()
     const future = this.#distinctRevisions.filter(each => each > revision && each <= this.revisionOf(highest))
@@ -83,7 +84,7 @@ export class TestHostPlanBuilder {
       steps: Array.from({ length: current - 1 }, (_, i) => this.#stepTo(i + 2)),
       rollBack,
       ...(undoneExtensions.length > 0 && { undoneExtensions }),
-      ...omitUndefined({ reverse: rollBack === 'transform' ? [this.#reverseStep(current + 1)] : undefined }),
+      ...omitUndefined({ reverse: rollBack === 'transform' ? undone.map(each => this.#reverseStep(each)) : undefined }),
       ...this.#rollback(served),
       durability: this.#init.durability ?? 'os',
       limits: { loadMs: 10_000, drainMs: 1000, transformMs: this.#init.transformMs ?? 10_000, heapMiB: 512 }

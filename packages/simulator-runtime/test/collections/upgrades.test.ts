@@ -292,7 +292,7 @@ describe('a derived upgrade', () => {
     )
     await object.rollBack(1, 'transform')
     expect(await read(from, ({ notes }) => notes.index('byTitle').keys().all())).toEqual([3, 2, 1])
-    expect(Object.keys(await readAside())).toEqual(['!notes!n03', '!notes!n3', '!notes!none'])
+    expect(Object.keys(await readAside())).toEqual(['!notes!n03', '!notes!none'])
   })
 
   it('stops if two keys become one', async () => {
