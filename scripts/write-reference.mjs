@@ -17,6 +17,7 @@ const limitSections = {
     'valueItemsMax',
     'hopsMax',
     'defaultHostLimits',
+    'oldValueLimits',
     'timerLimits'
   ],
   'Calls that wait for the host': ['defaultCallQueueLimits'],

@@ -35,7 +35,8 @@ async function createSampleFiles(): Promise<ReadonlyMap<string, Uint8Array>> {
   try {
     const db = await openStateDatabase(folder)
     for (let i = 0; i < 200; i++) {
-      await db.put(Buffer.from(`key ${i}`), Buffer.from(`value ${i} `.repeat(1 + (i % 30))))
+      const value = Buffer.from(`value ${i} `.repeat(1 + (i % 30)))
+      await db.batch([{ type: 'put', key: Buffer.from(`key ${i}`), value }])
       if (i % 120 === 0) await flushLogToTables(db)
     }
     await flushLogToTables(db)

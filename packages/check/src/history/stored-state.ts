@@ -33,7 +33,7 @@ export class StoredStateReader {
   /** Opens the database of the test object. */
   readonly open = async (directory: string): Promise<ConvertingDatabase> => {
     const level = await openStateDatabase(directory)
-    this.#place = { db: new ConvertingDatabase(level), directory, isOpen: () => level.status === 'open' }
+    this.#place = { db: new ConvertingDatabase(level), directory, isOpen: () => level.isOpen }
     return this.#place.db
   }
 

@@ -3,6 +3,7 @@ import { basename, join } from 'node:path'
 import { ignoreMissingFile, InstarError } from '@instar/formats'
 import { withPinnedFileOrFolder } from '../symlink-safe-fs.js'
 import { loadDatabaseFile, parseLevelManifest } from './manifest.js'
+import { isNotedAsRepaired, noteAsRepaired } from './repair-note.js'
 
 const attemptsMax = 20
 const concurrentFilesMax = 32
@@ -19,6 +20,8 @@ export async function copyDatabase(from: string, to: string): Promise<void> {
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
     const manifest = await readManifestFile(from)
     if (manifest === undefined) return
+    // Look at the note before copying the logs, because it must not reach the copy without the writes of the repair.
+    const isRepaired = await isNotedAsRepaired(from, manifest.name)
     await mkdir(to, { recursive: true, mode: 0o700 })
     // Leave out a table that LevelDB is still writing. The copy would reuse its name, and so overwrite it through the link.
     const tables = parseLevelManifest(manifest.bytes)?.tables
@@ -41,6 +44,7 @@ export async function copyDatabase(from: string, to: string): Promise<void> {
     const now = await readManifestFile(from)
     if (now?.name !== manifest.name || now.bytes.length === 0 || !now.bytes.equals(manifest.bytes)) continue
     await writeFile(join(to, manifest.name), manifest.bytes)
+    if (isRepaired) await noteAsRepaired(to, manifest.name)
     return writeFile(join(to, 'CURRENT'), `${manifest.name}\n`)
   }
   throw new InstarError('DataDirectoryInUse', `The database ${from} changes too fast to be copied: try again.`)

@@ -15,7 +15,7 @@ const openFilesMax = 1024
  * heavy writes. Resolves when all files are closed again, and never rejects.
  */
 export async function keepDatabaseFilesOpen(
-  { location }: { readonly location?: string },
+  { location }: { readonly location?: string | undefined },
   signal: AbortSignal
 ): Promise<void> {
   // A database in memory has no files.

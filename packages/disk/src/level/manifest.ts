@@ -15,12 +15,24 @@ export interface LevelManifest {
   readonly lastSequence: number
   /** The size in bytes of each table of the database, by the table's number. */
   readonly tables: ReadonlyMap<number, number>
+  /** The level of each table, and its first key as the table stores it. */
+  readonly places: ReadonlyMap<number, TablePlace>
   /**
    * The table that LevelDB flushed when it started the log `logsFrom`. So the operations in this table directly precede the operations in
    * that log. Absent if LevelDB started that log while opening the database.
    */
   readonly flushedTable?: number | undefined
   readonly damagedAt?: number
+}
+
+export interface NamedLevelManifest extends LevelManifest {
+  /** The name of the file. It changes whenever LevelDB opens the database. */
+  readonly name: string
+}
+
+interface TablePlace {
+  readonly level: number
+  readonly first: Buffer
 }
 
 // Field numbers in the records of a manifest (see db/version_edit.cc of LevelDB). `skip` contains a reader for each field that this parser ignores.
@@ -41,7 +53,15 @@ const skip: Readonly<Record<number, (reader: LevelRecordReader) => readonly unkn
  */
 export function parseLevelManifest(bytes: Buffer): LevelManifest | undefined {
   const tables = new Map<number, number>()
-  const found = { logsFrom: 0, previousLog: 0, lastSequence: 0, tables, flushedTable: undefined as number | undefined }
+  const places = new Map<number, TablePlace>()
+  const found = {
+    logsFrom: 0,
+    previousLog: 0,
+    lastSequence: 0,
+    tables,
+    places,
+    flushedTable: undefined as number | undefined
+  }
   const { records, end, endsAt } = readLevelLogRecords(bytes)
   for (const record of records) {
     const reader = new LevelRecordReader(record, 0)
@@ -54,12 +74,14 @@ export function parseLevelManifest(bytes: Buffer): LevelManifest | undefined {
       else if (field === lastSequence) found.lastSequence = reader.varint()
       else if (field === deletedFile) {
         reader.varint()
-        tables.delete(reader.varint())
+        const table = reader.varint()
+        tables.delete(table)
+        places.delete(table)
       } else if (field === newFile) {
-        reader.varint()
+        const level = reader.varint()
         added = reader.varint()
         tables.set(added, reader.varint())
-        reader.bytes()
+        places.set(added, { level, first: reader.bytes() })
         reader.bytes()
       } else if (skip[field] !== undefined) skip[field](reader)
       else return undefined
@@ -81,7 +103,7 @@ export type DamageErrorFactory = (path: string, what: string) => InstarError
 export async function readLevelManifest(
   directory: string,
   damaged: DamageErrorFactory
-): Promise<LevelManifest | undefined> {
+): Promise<NamedLevelManifest | undefined> {
   const current = join(directory, 'CURRENT')
   for (let named = await loadTextIfExists(current); named !== undefined;) {
     const name = /^(MANIFEST-[0-9]+)\n$/.exec(named)?.[1]
@@ -91,7 +113,7 @@ export async function readLevelManifest(
     if (bytes !== undefined) {
       const manifest = parseLevelManifest(bytes)
       if (manifest?.damagedAt !== undefined) throw damaged(path, `it is damaged at byte ${manifest.damagedAt}`)
-      return manifest
+      return manifest && { ...manifest, name }
     }
     // The manifest may be missing because another process has opened the database in the meantime, which creates a new manifest. So read
     // `CURRENT` again.

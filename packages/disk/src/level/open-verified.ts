@@ -6,6 +6,8 @@ import type { Level } from 'level'
 import { syncPath } from '../durable-file.js'
 import { type LoggedWriteBatch, parseWriteBatch, readLevelLogRecords } from './log.js'
 import { type DamageErrorFactory, type LevelManifest, readLevelManifest } from './manifest.js'
+import { noteAsRepaired } from './repair-note.js'
+import { applyRepair, createChangedDatabaseError, planRepair } from './repair.js'
 import { findLastSequenceInTable, type TableVerifier } from './table.js'
 import { isDatabaseLockedError } from '../disk-errors.js'
 
@@ -31,6 +33,7 @@ const lockRetryBackoff = { retryMinMs: 1, retryMaxMs: 20 }
 
 /**
  * Opens a LevelDB database only if everything that was written to it can be read. LevelDB itself would skip damaged data without an error.
+ * Repairs the database if Instar 0.6 has used it. The caller must follow the rules of native-snapshots.ts.
  *
  * @throws the error that `damaged` creates, InstarError DataDirectoryInUse, and errors of `level`
  */
@@ -65,16 +68,28 @@ async function assertOrdinaryFiles(directory: string, damaged: DamageErrorFactor
 /** Reads LevelDB's log and then opens the database. Each attempt reads the log again, because another process may have written to it. */
 async function attemptOpen<K, V>({ directory, make, damaged }: OpenVerifiedDatabaseInit<K, V>): Promise<Level<K, V>> {
   await undoUnfinishedCreation(directory)
+  const before = await readLevelManifest(directory, damaged)
   const { batches, afterGap } = await readUnflushedWrites(directory, damaged)
   // Rename the logs that follow a gap. Otherwise LevelDB would replay them, and apply their writes although earlier writes are lost.
   for (const path of afterGap.toReversed()) {
     await rename(path, `${path}.after-gap`).catch(ignoreMissingFile)
     await syncPath(directory)
   }
+  const repair = before && (await planRepair(directory, before, batches, damaged))
   const db = make()
+  const binary = db as unknown as BinaryLevelDatabase
   try {
     await db.open()
-    await replaySkippedBatches(db as unknown as BinaryLevelDatabase, directory, batches, damaged)
+    const manifest = await readLevelManifest(directory, damaged)
+    // The repair would undo what another process has written since the scan.
+    if (repair !== undefined && (manifest?.lastSequence ?? 0) > repair.sequence)
+      throw createChangedDatabaseError(directory)
+    await replaySkippedBatches(binary, directory, batches, damaged)
+    if (repair !== undefined && repair.deleted.length + repair.present.length > 0) {
+      await applyRepair(binary, repair)
+      await syncLevelLogs(db)
+    }
+    if (manifest !== undefined) await noteAsRepaired(directory, manifest.name)
     return db
   } catch (error) {
     await db.close().catch(() => undefined)
@@ -99,8 +114,6 @@ function isInUse(error: unknown): boolean {
 }
 
 export type BinaryLevelDatabase = Level<Buffer, Buffer>
-
-export type LevelSnapshot = ReturnType<BinaryLevelDatabase['snapshot']>
 
 // When LevelDB opens a database, it replays its log, silently skips damaged records, and deletes the log. So one corrupt byte could lose
 // acknowledged calls. LevelDB's `paranoid_checks` option prevents this loss, but classic-level does not expose the option.
@@ -130,14 +143,7 @@ export async function readUnflushedWrites(directory: string, damaged: DamageErro
     return await readLogs(directory, damaged)
   } catch (error) {
     if (errorCodeOf(error) !== 'ENOENT') throw error
-    throw new InstarError(
-      'DataDirectoryInUse',
-      `The state in ${directory} is being changed by another process. Stop that process first.`,
-      {
-        detail: { directory },
-        cause: error
-      }
-    )
+    throw createChangedDatabaseError(directory, error)
   }
 }
 
@@ -223,7 +229,7 @@ function listLiveLogs(names: readonly string[], manifest: LevelManifest): readon
  * LevelDB syncs only its newest log, and starts a new log without syncing the old one. A power loss could then keep the synced write, and
  * erase the writes before it. Usually there is only one log, so this function only lists the directory.
  */
-export function syncOlderLevelLogs(db: { readonly location?: string }): Promise<void> {
+export function syncOlderLevelLogs(db: { readonly location?: string | undefined }): Promise<void> {
   return syncLevelLogs(db, 2)
 }
 
@@ -231,7 +237,10 @@ export function syncOlderLevelLogs(db: { readonly location?: string }): Promise<
  * Makes all completed writes durable by syncing the database's log files. Unlike a synced write, this does not block other writes.
  * @param logsMin the function does nothing if the database has fewer logs than this
  */
-export async function syncLevelLogs({ location }: { readonly location?: string }, logsMin = 1): Promise<void> {
+export async function syncLevelLogs(
+  { location }: { readonly location?: string | undefined },
+  logsMin = 1
+): Promise<void> {
   // A database in memory has no logs.
   if (location === undefined) return
   const names = (await readdir(location).catch(ignoreMissingFile)) ?? []

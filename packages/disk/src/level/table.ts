@@ -84,16 +84,50 @@ function tablePath(directory: string, number: number): string {
 export async function findLastSequenceInTable(directory: string, table: number): Promise<number | undefined> {
   const bytes = await loadDatabaseFile(tablePath(directory, table)).catch(ignoreMissingFile)
   if (bytes === undefined || verifyLevelTable(bytes) !== undefined) return undefined
-  let last = 0
+  return listVersions(bytes).reduce((last, { sequence }) => Math.max(last, sequence), 0)
+}
+
+/** One version of a key in a table, without its value. */
+export interface StoredVersion {
+  /** The key, with one character per byte. */
+  readonly key: string
+  readonly sequence: number
+  readonly isDeletion: boolean
+}
+
+/**
+ * Lists the versions in a table, in the order of their keys. The newest version of a key comes first.
+ * @throws the error that `damaged` creates, and ENOENT
+ */
+export async function loadTableVersions(
+  directory: string,
+  table: number,
+  damaged: DamageErrorFactory
+): Promise<StoredVersion[]> {
+  const path = tablePath(directory, table)
+  const bytes = await loadDatabaseFile(path)
+  try {
+    return listVersions(bytes)
+  } catch (error) {
+    throw damaged(path, describeDamage(error))
+  }
+}
+
+function listVersions(bytes: Buffer): StoredVersion[] {
+  const versions: StoredVersion[] = []
+  let key = Buffer.alloc(256)
   for (const block of iterateHandles(bytes, readFooter(bytes).index)) {
-    let key = Buffer.alloc(0)
     for (const { sharedBytes, keyEnd } of iterateEntries(bytes, block)) {
-      key = Buffer.concat([key.subarray(0, sharedBytes), keyEnd])
-      // A key ends with one byte for the type of the operation, and seven bytes for its sequence number.
-      last = Math.max(last, Number(key.readBigUInt64LE(key.length - 8) >> 8n))
+      if (sharedBytes > key.length) throw new RangeError('a key shares more bytes than the previous one has')
+      if (sharedBytes + keyEnd.length > key.length) key = Buffer.concat([key], sharedBytes + keyEnd.length)
+      key.set(keyEnd, sharedBytes)
+      // A key ends with one byte for the type of the operation, and seven bytes for its sequence number. Six of them suffice.
+      const end = sharedBytes + keyEnd.length - 8
+      const sequence = key.readUIntLE(end + 1, 6)
+      versions.push({ key: key.toString('latin1', 0, end), sequence, isDeletion: key[end] === 0 })
     }
   }
-  return last
+  return versions
 }
 
 async function listLiveTables(directory: string, damaged: DamageErrorFactory): Promise<ReadonlyMap<number, number>> {
@@ -156,11 +190,16 @@ function* scanTable(bytes: Buffer): Generator<undefined, string | undefined> {
     }
     return at === bytes.length - footerBytes ? undefined : `its footer does not begin at byte ${at}`
   } catch (error) {
-    if (error instanceof TableDamageError) return error.message
-    // A damaged position or length points beyond the end of the file.
-    if (error instanceof RangeError) return 'the positions of its blocks are wrong'
-    throw error
+    return describeDamage(error)
   }
+}
+
+/** Describes the damage that has caused an error. Throws any other error again. */
+function describeDamage(error: unknown): string {
+  if (error instanceof TableDamageError) return error.message
+  // A damaged position or length points beyond the end of the file.
+  if (error instanceof RangeError) return 'the positions of its blocks are wrong'
+  throw error
 }
 
 class TableDamageError extends Error {}

@@ -2,13 +2,26 @@ import { readdir, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ignoreMissingFile } from '@instar/formats'
 import { writeFileSynced } from '@instar/disk'
-import { type DamageErrorFactory, openVerifiedDatabase, syncOlderLevelLogs, TableVerifier } from '@instar/disk/level'
+import {
+  type DamageErrorFactory,
+  iterateWithoutSnapshot,
+  openVerifiedDatabase,
+  syncOlderLevelLogs,
+  TableVerifier
+} from '@instar/disk/level'
 import { Level } from 'level'
 
 /** The new value of a key. `undefined` deletes the key. */
 export type KeyValueChange = readonly [key: string, value: Uint8Array | undefined]
 
 type StringKeyedLevel = Level<string, Uint8Array>
+
+interface KeyRange {
+  readonly gt?: string
+  readonly lt?: string
+  readonly limit?: number
+  readonly highWaterMarkBytes?: number
+}
 
 /**
  * A LevelDB database that continues after a disk error, such as a full disk.
@@ -39,9 +52,12 @@ export class AutoReopeningDatabase {
     return new AutoReopeningDatabase(await openDatabase(directory, damaged, new TableVerifier()), damaged)
   }
 
-  /** The read methods of the database. Do not store the returned object, because reopening the database replaces it. */
-  get reader(): Pick<StringKeyedLevel, 'get' | 'getSync' | 'keys' | 'iterator'> {
-    return this.#db
+  /** The read methods of the database. None of them holds a snapshot, with which LevelDB can bring old values back. */
+  readonly reader = {
+    getSync: (key: string): Uint8Array | undefined => this.#db.getSync(key),
+    keys: (range: KeyRange) => iterateWithoutSnapshot(this.#db, snapshot => this.#db.keys({ ...range, snapshot })),
+    iterator: (range: KeyRange) =>
+      iterateWithoutSnapshot(this.#db, snapshot => this.#db.iterator({ ...range, snapshot }))
   }
 
   /** Whether the last write has failed. Its changes may still appear when the database is reopened. */

@@ -162,9 +162,7 @@ export class PeerDatabase {
 
   /** Returns the stored announcement of one peer, or undefined if it is missing or damaged. */
   async findAnnouncement(peer: string): Promise<StoredAnnouncement | undefined> {
-    const bytes = await translateDiskErrors<Uint8Array | undefined>(this.#path, () =>
-      this.#db.reader.get(toDatabaseKey('announcements', peer))
-    )
+    const bytes = await this.#read('announcements', peer)
     return bytes && toStoredAnnouncement(peer, bytes)
   }
 
@@ -228,11 +226,12 @@ export class PeerDatabase {
     return ((await this.#get('trust', pagesKey))?.fields['pages'] as string[] | undefined) ?? []
   }
 
+  #read(table: Table, key: string): Promise<Uint8Array | undefined> {
+    return translateDiskErrors(this.#path, () => Promise.resolve(this.#db.reader.getSync(toDatabaseKey(table, key))))
+  }
+
   async #get(table: Table, key: string) {
-    // The types of `level` do not say that a missing key gives `undefined`.
-    const bytes = await translateDiskErrors<Uint8Array | undefined>(this.#path, () =>
-      this.#db.reader.get(toDatabaseKey(table, key))
-    )
+    const bytes = await this.#read(table, key)
     if (bytes === undefined) return undefined
     const record = decodeStoredRecord(key, bytes)
     if (typeof record === 'string') throw createDamagedRecordError(this.#path, `${key} in ${table}`, record)

@@ -1,5 +1,5 @@
 import { type HostPlan, omitUndefined, type StateMeta } from '@instar/formats'
-import type { BinaryLevelDatabase, TableVerifier } from '@instar/disk/level'
+import type { TableVerifier } from '@instar/disk/level'
 import {
   createInitialMetaRecord,
   openStateDatabase,
@@ -62,7 +62,7 @@ export class StateRecord {
    */
   static async open(place: StateRecordInit, first?: StoredMetaRecord): Promise<StateRecord> {
     const { stateDirectory: directory, network, plan, tables, signal } = place
-    const db: BinaryLevelDatabase = await openStateDatabase(directory, {
+    const db = await openStateDatabase(directory, {
       patience: { ms: lockTimeoutMs, signal },
       ...omitUndefined({ tables })
     })

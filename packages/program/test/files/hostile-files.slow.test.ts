@@ -181,7 +181,7 @@ it('sets a state aside only in its own folder, whatever a host has planted or re
   await expect(setFilesAside(state, 'old', '1/../../../../outside/x' as never)).rejects.toThrow('stays in its folder')
   subject.replace('aside/version-2.old.jsonl.partial', path => fs.symlinkSync(join(outside, 'key'), path))
   const db = await openStateDatabase(state)
-  await db.put(Buffer.from('d!old!key'), Buffer.from('value'))
+  await db.batch([{ type: 'put', key: Buffer.from('d!old!key'), value: Buffer.from('value') }])
   await exportStateForOperator({ db, directory: state }, 'old', 2, signal).finally(() => db.close())
   expect(listSetAsideData(state)).toMatchObject([{ version: 2, isComplete: true }])
   subject.assertHarmless('setting aside')

@@ -1,6 +1,6 @@
 import { omitUndefined, type UnfinishedConversion } from '@instar/formats'
-import type { LevelSnapshot } from '@instar/disk/level'
-import type { LevelOperation, LevelRange, NodeLevelMethods, StateDatabase } from '../state/database.js'
+import type { LevelKeyRange, LevelSnapshot, LevelWriteOptions } from '@instar/disk/level'
+import type { LevelOperation, LevelRange, StateDatabase } from '../state/database.js'
 import { iterateStoredEntries } from '../state/merged-entries.js'
 import { toOperations } from '../state/store.js'
 import { byteKeyToBuffer, WriteLayer, type ByteKeyRange } from '../state/write-layer.js'
@@ -11,8 +11,8 @@ import type { InPlaceCode } from './layout.js'
  * The database of a host. It shows each entry in its newest form, through one {@link ConversionLayer} for each unfinished conversion. So
  * commands, live queries, indexes and transforms know nothing of conversions. Without a layer, it only forwards to Level.
  */
-export class ConvertingDatabase implements StateDatabase, NodeLevelMethods {
-  readonly #level: StateDatabase & NodeLevelMethods
+export class ConvertingDatabase implements StateDatabase {
+  readonly #level: StateDatabase
   readonly #stored: EntrySource
   /** The oldest conversion comes first. Each layer reads and writes through the one before it. */
   #layers: readonly ConversionLayer[] = []
@@ -20,10 +20,9 @@ export class ConvertingDatabase implements StateDatabase, NodeLevelMethods {
   #writes: Promise<unknown> = Promise.resolve()
   /** Set while a cursor moves. Reads use `before`, because they could otherwise see an entry and the cursor of different moments. */
   #moving: { readonly layer: ConversionLayer; readonly before: LevelSnapshot } | undefined
-  #frozen: LevelSnapshot | undefined
 
   constructor(level: StateDatabase) {
-    this.#level = level as StateDatabase & NodeLevelMethods
+    this.#level = level
     this.#stored = {
       read: (key, snapshot) => level.getSync(byteKeyToBuffer(key), snapshot === undefined ? {} : { snapshot }),
       entries: (range, options) => iterateStoredEntries(level, range, options)
@@ -35,8 +34,12 @@ export class ConvertingDatabase implements StateDatabase, NodeLevelMethods {
     return db instanceof ConvertingDatabase ? db : new ConvertingDatabase(db)
   }
 
-  get location(): string {
-    return this.#level.location as string
+  get location(): string | undefined {
+    return this.#level.location
+  }
+
+  get isBackgroundAheadOfReaders(): boolean {
+    return this.#level.isBackgroundAheadOfReaders
   }
 
   /** Returns the layer of a conversion, if it is mounted. */
@@ -59,11 +62,10 @@ export class ConvertingDatabase implements StateDatabase, NodeLevelMethods {
     this.#layers = this.#layers.slice(0, -1)
   }
 
-  /** Returns a view for reading, which keeps the present layers. A frozen view also keeps the present entries, until the database closes. */
-  fork({ isFrozen = false } = {}): StateDatabase {
+  /** Returns a view for reading, which keeps the present layers. */
+  fork(): StateDatabase {
     const fork = new ConvertingDatabase(this.#level)
     fork.#layers = this.#layers
-    fork.#frozen = isFrozen ? this.snapshot() : undefined
     return fork
   }
 
@@ -84,13 +86,13 @@ export class ConvertingDatabase implements StateDatabase, NodeLevelMethods {
 
   getSync(key: Buffer, options?: { readonly snapshot?: LevelSnapshot }): Buffer | undefined {
     const top = this.#layers.at(-1)
-    if (top === undefined && this.#frozen === undefined) return this.#level.getSync(key, options ?? {})
-    return (top ?? this.#stored).read(key.toString('latin1'), options?.snapshot ?? this.#frozen ?? this.#moving?.before)
+    if (top === undefined) return this.#level.getSync(key, options)
+    return top.read(key.toString('latin1'), options?.snapshot ?? this.#moving?.before)
   }
 
   iterator(options: LevelRange): ReturnType<StateDatabase['iterator']> {
-    const [top, given] = [this.#layers.at(-1), options.snapshot ?? this.#frozen]
-    if (top === undefined) return this.#level.iterator(given === undefined ? options : { ...options, snapshot: given })
+    const [top, given] = [this.#layers.at(-1), options.snapshot]
+    if (top === undefined) return this.#level.iterator(options)
     const { reverse = false, limit = -1, highWaterMarkBytes } = options
     const snapshot = given ?? this.snapshot()
     const source = top.entries(toByteKeyRange(options), {
@@ -99,6 +101,8 @@ export class ConvertingDatabase implements StateDatabase, NodeLevelMethods {
       snapshot,
       ...omitUndefined({ highWaterMarkBytes })
     })
+    // The iterators below are open now, and keep their moment. An open snapshot would expire during a long transform.
+    if (given === undefined) snapshot.close()
     let left = limit < 0 ? Infinity : limit
     return {
       async nextv(count) {
@@ -106,14 +110,11 @@ export class ConvertingDatabase implements StateDatabase, NodeLevelMethods {
         left -= entries.length
         return entries.map(([key, value]) => [byteKeyToBuffer(key), value])
       },
-      async close() {
-        await source.close()
-        if (given === undefined) await snapshot.close()
-      }
+      close: () => source.close()
     }
   }
 
-  batch(operations: LevelOperation[], options: { readonly sync?: boolean }): Promise<void> {
+  batch(operations: LevelOperation[], options?: LevelWriteOptions): Promise<void> {
     if (this.#layers.length === 0) return this.#level.batch(operations, options)
     const writes = new WriteLayer()
     for (const each of operations)
@@ -128,12 +129,12 @@ export class ConvertingDatabase implements StateDatabase, NodeLevelMethods {
     return snapshot
   }
 
-  keys(options: LevelRange): { all(): Promise<Buffer[]> } {
+  keys(options: LevelKeyRange): { all(): Promise<Buffer[]> } {
     return this.#level.keys(options)
   }
 
-  clear(options: LevelRange): Promise<void> {
-    return this.#level.clear(options)
+  clearChunk(range: LevelKeyRange): Promise<Buffer | undefined> {
+    return this.#level.clearChunk(range)
   }
 
   compactRange(start: Buffer, end: Buffer): Promise<void> {
@@ -145,7 +146,7 @@ export class ConvertingDatabase implements StateDatabase, NodeLevelMethods {
   }
 
   getProperty(name: string): string | undefined {
-    return this.#level.getProperty?.(name)
+    return this.#level.getProperty(name)
   }
 
   close(): Promise<void> {
@@ -156,7 +157,7 @@ export class ConvertingDatabase implements StateDatabase, NodeLevelMethods {
     const operations = translate(this.#layers.slice(0, this.#layers.indexOf(layer)), writes)
     this.#moving = { layer, before }
     try {
-      await this.#level.batch(operations, {})
+      await this.#level.batch(operations, { isBackground: true })
       layer.cursor = cursor
     } finally {
       this.#moving = undefined
@@ -168,7 +169,7 @@ export class ConvertingDatabase implements StateDatabase, NodeLevelMethods {
     try {
       return await work(snapshot)
     } finally {
-      await snapshot.close()
+      snapshot.close()
     }
   }
 

@@ -1,5 +1,6 @@
 import type { HostPlan, StateMeta } from '@instar/formats'
 import { applyHostPlanToState, type ApplyHostPlanInit } from '../open/apply-plan.js'
+import type { EntryChunkIterator } from '../state/access.js'
 import { iterateEntriesExcept, iterateEntryChunks } from '../state/merged-entries.js'
 import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import { toPrefixKeyRange } from '../state/view.js'
@@ -21,8 +22,17 @@ export interface RollbackRehearsalResult {
 interface RollbackRehearsalInit extends Omit<ApplyHostPlanInit, 'nowMs' | 'onProgress'> {
   /** The host plan for the rollback. */
   readonly plan: HostPlan
-  /** The state before the upgrade, and the database as it was then. */
-  readonly before: ScannedDatabase & { readonly meta: StateMeta }
+  readonly before: StateBeforeUpgrade
+}
+
+export interface StateBeforeUpgrade extends Pick<ScannedDatabase, 'skipped'> {
+  /** The result of {@link iterateObjectState} from before the upgrade. */
+  readonly entries: EntryChunkIterator
+}
+
+/** Returns the entries that the object's state has now. Later writes do not change them. */
+export function iterateObjectState({ db, skipped }: ScannedDatabase, { spaces }: StateMeta): EntryChunkIterator {
+  return iterateEntriesExcept(db, toPrefixKeyRange(toKeySpacePrefix(spaces.object)), skipped)
 }
 
 /**
@@ -36,12 +46,9 @@ export async function rehearseStateRollback(init: RollbackRehearsalInit): Promis
   try {
     const meta = await applyHostPlanToState({ ...init, nowMs: 0, refusesMisfits: true, onProgress: () => undefined })
     const pauseMs = performance.now() - begun
-    const after = { ...before, db }
+    const after = { db, signal, skipped: before.skipped }
     const { entries } = await verifyEntriesAreReadable(after, meta.spaces.object, code.object, 'The rollback')
-    const [old, restored] = [
-      iterateKeySpace(before, before.meta.spaces.object),
-      iterateKeySpace(after, meta.spaces.object)
-    ]
+    const [old, restored] = [stripPrefixes(before.entries), stripPrefixes(iterateObjectState(after, meta))]
     return { pauseMs, entries, differs: await countDifferences(old, restored, signal) }
   } catch (error) {
     signal.throwIfAborted()
@@ -72,9 +79,7 @@ async function countDifferences(a: StateEntries, b: StateEntries, signal: AbortS
 type StateEntries = AsyncGenerator<{ key: string; value: Buffer }, undefined>
 
 /** Yields the entries of a state, without the state's key prefix. */
-async function* iterateKeySpace({ db, skipped }: ScannedDatabase, space: string): StateEntries {
-  for await (const part of iterateEntryChunks(
-    iterateEntriesExcept(db, toPrefixKeyRange(toKeySpacePrefix(space)), skipped)
-  ))
+async function* stripPrefixes(entries: EntryChunkIterator): StateEntries {
+  for await (const part of iterateEntryChunks(entries))
     for (const [key, value] of part) yield { key: stripKeySpacePrefix(key), value }
 }

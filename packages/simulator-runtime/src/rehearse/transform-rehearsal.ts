@@ -17,7 +17,12 @@ import { listKeySpaces, toKeySpacePrefix } from '../state/key-spaces.js'
 import type { ByteKey } from '../state/write-layer.js'
 import { type LoadedCode, loadHostPlanCode, mapKeySpacesToCode } from '../code/load-code.js'
 import { readMetaRecord } from '../state/meta.js'
-import { rehearseStateRollback, type RollbackRehearsalResult } from './rehearse-rollback.js'
+import {
+  iterateObjectState,
+  rehearseStateRollback,
+  type RollbackRehearsalResult,
+  type StateBeforeUpgrade
+} from './rehearse-rollback.js'
 import { describeBuiltTwin } from './built-twin.js'
 import { countDataLostByTransform } from './count-entries.js'
 import {
@@ -96,14 +101,16 @@ export class TransformRehearsal {
     const { signal } = this.#init
     return this.#withCopy(async (db, start) => {
       const replayed = this.#init.running && (await this.#replayOn(db, start))
-      const old = { db: db.fork({ isFrozen: true }), signal, skipped: this.#listStayingPrefixes(start), meta: start }
+      const old = { db, signal, skipped: this.#listStayingPrefixes(start) }
+      // An iterator keeps its moment for a state of any size, unlike a snapshot. It is closed with the database at the latest.
+      const oldEntries = this.#backCode && iterateObjectState(old, start)
       const scanned = await countEntries(old, start)
       const [begun, watch] = [performance.now(), new TransformStopwatch()]
       const total = old.skipped.length === 0 ? scanned.entries : undefined
       const { meta, count, checked } = await this.#applyPlanToState(db, watch, { counts, total })
       const pauseMs = performance.now() - begun - watch.besideMs - this.#estimateWorkBeforePauseMs(watch, start)
-      const { unread, ...verified } = await this.#verifyStates({ ...old, db }, meta, replayed && start)
-      const back = await this.#rollBack(db, old)
+      const { unread, ...verified } = await this.#verifyStates(old, meta, replayed && start)
+      const back = oldEntries && (await this.#rollBack(db, { skipped: old.skipped, entries: oldEntries }))
       return {
         stateVersion: start.current,
         transformMs: watch.transformMs,
@@ -203,10 +210,7 @@ export class TransformRehearsal {
   }
 
   /** Rolls back immediately after the upgrade, as if the trial had failed. */
-  async #rollBack(
-    db: ConvertingDatabase,
-    before: ScannedDatabase & { readonly meta: StateMeta }
-  ): Promise<RollbackRehearsalResult | undefined> {
+  async #rollBack(db: ConvertingDatabase, before: StateBeforeUpgrade): Promise<RollbackRehearsalResult | undefined> {
     const [{ back: plan, stateDirectory: directory }, code] = [this.#init, this.#backCode]
     return plan && code && rehearseStateRollback({ ...this.#init, db, directory, plan, code, before, isCopy: true })
   }

@@ -1,4 +1,5 @@
 import { setImmediate as nextTurn, setTimeout as wait } from 'node:timers/promises'
+import type { DatabaseLag } from './database.js'
 
 export interface BackgroundThrottleInit {
   /**
@@ -6,8 +7,11 @@ export interface BackgroundThrottleInit {
    * omitted, the throttle always pauses.
    */
   readonly calls?: () => number
-  /** Returns whether the database's compaction lags behind its writes. More writes would soon stall the database, which would also block commands. */
-  readonly isLagging?: () => boolean
+  /**
+   * Returns whether the database lags behind its writes. A lagging compaction would soon block commands, and makes the pauses longer.
+   * Lagging queries would soon fail, so the work waits until they have ended.
+   */
+  readonly isLagging?: () => DatabaseLag
   /** Aborting this signal ends the current pause and skips all later pauses. Abort it when calls are waiting for the work to finish. */
   readonly signal?: AbortSignal
 }
@@ -91,7 +95,7 @@ export class BackgroundThrottle {
     if (this.#hasRecentCalls(begunMs)) this.#owedMs += Math.max(pauseMs, waitedMs)
     await (this.#owedMs < 1 ? nextTurn() : this.#pause())
     const latestMs = begunMs + (workMs + waitedMs) * laggingPauseToWorkRatioMax
-    while (this.#isLagging() && performance.now() < latestMs) await this.#wait(lagPollIntervalMs)
+    while (this.#mustWait(latestMs)) await this.#wait(lagPollIntervalMs)
     this.#restedMs = performance.now()
   }
 
@@ -102,9 +106,10 @@ export class BackgroundThrottle {
     return nowMs - this.#calledMs < idleAfterMs
   }
 
-  #isLagging(): boolean {
+  #mustWait(latestMs: number): boolean {
     const { signal, isLagging } = this.#init
-    return signal?.aborted !== true && isLagging?.() === true
+    const lag = signal?.aborted !== true && isLagging?.()
+    return lag === 'queries' || (lag === true && performance.now() < latestMs)
   }
 
   #wait(ms: number): Promise<void> {

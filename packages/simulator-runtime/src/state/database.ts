@@ -1,39 +1,15 @@
 import { errorCodeOf, InstarError, messageOf, type ErrorCode } from '@instar/formats'
 import { Level } from 'level'
-import {
-  type BinaryLevelDatabase,
-  type LevelSnapshot,
-  type LockTimeout,
-  openVerifiedDatabase,
-  type TableVerifier
-} from '@instar/disk/level'
+import { type LockTimeout, openVerifiedDatabase, SerialDatabase, type TableVerifier } from '@instar/disk/level'
 import { byteKeyToBuffer, type ByteKey } from './write-layer.js'
 
-/** The methods of Level that a host uses. `ConvertingDatabase` has them too, and shows each entry in its newest form. */
-export interface StateDatabase extends Pick<BinaryLevelDatabase, 'snapshot' | 'close'> {
-  /** The directory. A database in memory has none. */
-  readonly location?: string
-  getSync(key: Buffer, options?: { readonly snapshot?: LevelSnapshot }): Buffer | undefined
-  iterator(options: LevelRange): { nextv(count: number): Promise<Array<[Buffer, Buffer]>>; close(): Promise<void> }
-  batch(operations: LevelOperation[], options: { readonly sync?: boolean }): Promise<void>
-  /** This method and `clear` never convert. Use them only for whole key spaces. */
-  keys(options: LevelRange): { all(): Promise<Buffer[]> }
-  clear(options: LevelRange): Promise<void>
-}
+export type { LevelOperation, LevelRange } from '@instar/disk/level'
 
-/** The options of Level's iterators. */
-export interface LevelRange {
-  readonly gt?: Buffer
-  readonly gte?: Buffer
-  readonly lt?: Buffer
-  readonly lte?: Buffer
-  readonly reverse?: boolean
-  readonly limit?: number
-  readonly snapshot?: LevelSnapshot
-  readonly highWaterMarkBytes?: number
-}
-
-export type LevelOperation = { type: 'put'; key: Buffer; value: Buffer } | { type: 'del'; key: Buffer }
+/**
+ * The database of a host. `ConvertingDatabase` has the same methods, and shows each entry in its newest form. `keys` and `clearChunk` never
+ * convert, so use them only for whole key spaces.
+ */
+export type StateDatabase = Omit<SerialDatabase, 'isOpen'>
 
 /**
  * Opens the state database of a peer and verifies that no stored batch is missing.
@@ -45,27 +21,29 @@ export type LevelOperation = { type: 'put'; key: Buffer; value: Buffer } | { typ
 export async function openStateDatabase(
   directory: string,
   how: { readonly tables?: TableVerifier; readonly patience?: LockTimeout } = {}
-): Promise<BinaryLevelDatabase> {
+): Promise<SerialDatabase> {
   try {
-    return await openVerifiedDatabase({
+    const level = await openVerifiedDatabase({
       directory,
       damaged: createDamagedStateFileError,
       ...how,
       make: () => new Level<Buffer, Buffer>(directory, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
     })
+    return new SerialDatabase(level)
   } catch (error) {
     throw toStateDatabaseError(error, directory)
   }
 }
 
 /**
- * Opens a copy that `shareDatabase` has made for a rehearsal. It checks no file, because the tables are links to files that the peer checks.
+ * Opens a copy that `shareDatabase` has made for a rehearsal. It checks no file, because the tables are links to files that the peer has
+ * checked and repaired.
  * @throws InstarError StateDamaged, DiskFull
  */
-export async function openStateCopy(directory: string): Promise<BinaryLevelDatabase> {
+export async function openStateCopy(directory: string): Promise<SerialDatabase> {
   const db = new Level<Buffer, Buffer>(directory, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
   await db.open().catch((error: unknown) => Promise.reject(toStateDatabaseError(error, directory)))
-  return db
+  return new SerialDatabase(db)
 }
 
 /** Returns the error for a state file whose contents have changed since they were written. */
@@ -77,25 +55,17 @@ export function createDamagedStateFileError(path: string, what: string): InstarE
   )
 }
 
-/** Node-only methods of `level`. Its type declarations omit them because they do not exist in browsers. */
-export interface NodeLevelMethods {
-  compactRange(start: Buffer, end: Buffer): Promise<void>
-  approximateSize(start: Buffer, end: Buffer): Promise<number>
-  /** Reads a LevelDB statistic. An in-memory database lacks this method. */
-  getProperty?(name: string): string | undefined
-}
-
 /** A key that is greater than every stored key. */
 const afterAllKeys = Buffer.from([0xff])
 
 /** Moves all entries from LevelDB's log into its tables. LevelDB does this whenever it is asked to compact, even for an empty range. */
 export async function flushLogToTables(db: StateDatabase): Promise<void> {
-  await (db as StateDatabase & NodeLevelMethods).compactRange(afterAllKeys, afterAllKeys)
+  await db.compactRange(afterAllKeys, afterAllKeys)
 }
 
 /** Frees the disk space of the overwritten and deleted entries in a range. Reads and writes continue meanwhile. */
 export async function compactRange(db: StateDatabase, from: ByteKey, to: ByteKey): Promise<void> {
-  await (db as StateDatabase & NodeLevelMethods).compactRange(byteKeyToBuffer(from), byteKeyToBuffer(to))
+  await db.compactRange(byteKeyToBuffer(from), byteKeyToBuffer(to))
 }
 
 /**
@@ -105,14 +75,21 @@ export async function compactRange(db: StateDatabase, from: ByteKey, to: ByteKey
  */
 const newTablesMax = 10
 
-/** Returns whether LevelDB merges its tables more slowly than new ones arrive. Background work should then write less. */
-export function isCompactionLagging(db: StateDatabase): boolean {
-  return Number((db as StateDatabase & NodeLevelMethods).getProperty?.('leveldb.num-files-at-level0')) >= newTablesMax
+/**
+ * Whether background work writes too fast. `true` means that LevelDB merges its tables more slowly than new ones arrive. `queries` means
+ * that running queries would soon fail, because they need too many overwritten values.
+ */
+export type DatabaseLag = boolean | 'queries'
+
+/** Returns whether background work should write less, and why. */
+export function isCompactionLagging(db: StateDatabase): DatabaseLag {
+  if (db.isBackgroundAheadOfReaders) return 'queries'
+  return Number(db.getProperty('leveldb.num-files-at-level0')) >= newTablesMax
 }
 
 /** Estimates how many bytes a range of entries uses in LevelDB's tables. Entries that are only in the log are not counted. */
 export async function estimateRangeBytesOnDisk(db: StateDatabase, from: ByteKey, to: ByteKey): Promise<number> {
-  return (db as StateDatabase & NodeLevelMethods).approximateSize(byteKeyToBuffer(from), byteKeyToBuffer(to))
+  return db.approximateSize(byteKeyToBuffer(from), byteKeyToBuffer(to))
 }
 
 /**

@@ -4,7 +4,6 @@ import { byteKeyToBuffer, type ByteKey } from './write-layer.js'
 import { toPrefixKeyRange, toPrefixUpperBound } from './view.js'
 
 const dataPrefix: ByteKey = 'd!'
-const deleteBatchSize = 500
 
 /** The key range that contains the states of the object and of all simulation objects. Sessions, timers and the outbox lie outside this range. */
 export const allStatesKeyRange = toPrefixKeyRange(dataPrefix)
@@ -111,10 +110,10 @@ export async function deleteUnusedKeySpaces(
     readonly signal: AbortSignal
     readonly pause: (tookMs: number) => Promise<void>
     /** A wrapper that runs each write, such as `StateStore.runBackgroundWrite`. Pass one if commands write to the database at the same time. */
-    readonly aside?: (write: () => Promise<void>) => Promise<void>
+    readonly aside?: <T>(write: () => Promise<T>) => Promise<T>
   }
 ): Promise<number> {
-  const { aside = (write: () => Promise<void>) => write() } = options
+  const { aside = write => write() } = options
   let deleted = 0
   let from = dataPrefix
   for (;;) {
@@ -127,12 +126,11 @@ export async function deleteUnusedKeySpaces(
     // Each chunk begins where the previous one has ended. A search from the start would have to skip all entries that are already deleted.
     for (let gte = byteKeyToBuffer(prefix); ;) {
       const begunMs = performance.now()
-      const lte = (await db.keys({ gte, lt: byteKeyToBuffer(from), limit: deleteBatchSize }).all()).at(-1)
-      if (lte === undefined) break
       if (options.signal.aborted) return deleted
-      await aside(() => db.clear({ gte, lte }))
+      const last = await aside(() => db.clearChunk({ gte, lt: byteKeyToBuffer(from) }))
+      if (last === undefined) break
       await options.pause(performance.now() - begunMs)
-      gte = lte
+      gte = last
     }
   }
 }

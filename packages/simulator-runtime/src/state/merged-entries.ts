@@ -77,23 +77,20 @@ export function iterateMergedEntries(
   return { next, close: () => stored.close() }
 }
 
-/** Joins iterators into one. Each is opened when the previous one has ended. */
+/** Joins iterators into one. It opens all of them now, so that they show one moment and need no snapshot later. */
 export function chainEntryIterators(openers: ReadonlyArray<() => EntryChunkIterator>): EntryChunkIterator {
-  let at = 0
-  let source: EntryChunkIterator | undefined
+  const sources = openers.map(open => open())
   return {
     async next(count) {
-      while ((source ??= openers[at++]?.()) !== undefined) {
+      for (let source = sources[0]; source !== undefined; source = sources[0]) {
         const entries = await source.next(count)
         if (entries.length > 0) return entries
-        await source.close()
-        source = undefined
+        await sources.shift()?.close()
       }
       return []
     },
     async close() {
-      at = openers.length
-      await source?.close()
+      await Promise.all(sources.splice(0).map(each => each.close()))
     }
   }
 }

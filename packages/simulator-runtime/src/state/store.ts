@@ -214,7 +214,6 @@ export class StateStore {
     this.#syncNext = false
     const followsUnsynced = !this.#options.sync || this.#hasBackgroundWrite
     this.#hasBackgroundWrite = this.#backgroundWriteCount > 0
-    // Pass no options if possible, because `level` copies them into every operation, which is slow.
     await this.db.batch(toOperations(layer), sync ? { sync } : {})
     if (sync && (followsUnsynced || this.#hasBackgroundWrite)) await syncOlderLevelLogs(this.db)
   }
@@ -239,8 +238,7 @@ function createEpoch(): SharedReadSnapshot {
 }
 
 function closeSnapshot(epoch: SharedReadSnapshot): void {
-  // Ignore a failure, because nothing depends on closing the snapshot.
-  void epoch.snapshot?.close().catch(() => undefined)
+  epoch.snapshot?.close()
   epoch.snapshot = undefined
 }
 
@@ -249,7 +247,7 @@ function closeSnapshot(epoch: SharedReadSnapshot): void {
  * synced.
  */
 export async function writeBatchUnsynced(db: StateDatabase, layer: WriteLayer): Promise<void> {
-  await db.batch(toOperations(layer), {})
+  await db.batch(toOperations(layer), { isBackground: true })
 }
 
 /** Writes the buffered changes in one synced batch, bypassing the queue of a {@link StateStore}. */

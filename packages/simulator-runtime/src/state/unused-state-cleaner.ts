@@ -94,7 +94,11 @@ export class UnusedStateCleaner {
     // protected states, so keep protecting those states from deletion.
     if (!(await store.tryCommit(new WriteLayer()))) for (const space of before) this.#protectedSpaces.add(space)
     else if (!signal.aborted) await deleteUnlistedCheckpoints(directory, meta)
-    const pace = new BackgroundThrottle({ calls, signal })
+    const pace = new BackgroundThrottle({
+      calls,
+      signal,
+      isLagging: () => store.db.isBackgroundAheadOfReaders && 'queries'
+    })
     await deleteUnusedKeySpaces(store.db, space => this.#isInUse(space), {
       signal,
       pause: tookMs => pace.pauseAfterStep(tookMs),

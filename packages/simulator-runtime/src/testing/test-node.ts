@@ -1,5 +1,6 @@
 import { mkdir } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { SerialDatabase } from '@instar/disk/level'
 import { MemoryLevel } from 'memory-level'
 import type { DeadlineHandle } from '../deadlines.js'
 import type { HostRuntimeInit } from '../host-types.js'
@@ -84,7 +85,7 @@ export class TestNode {
         openState: async path => {
           await mkdir(path, { recursive: true })
           await db.open()
-          return Object.assign(db, { approximateSize: () => Promise.resolve(0), compactRange: () => Promise.resolve() })
+          return new SerialDatabase(db)
         }
       }
     })

@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
+import type { SerialDatabase } from '@instar/disk/level'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import type { SimulationObjectFailure } from '../../src/peer.js'
 import { openStateDatabase } from '../../src/state/database.js'
@@ -22,7 +22,7 @@ let writable: Promise<unknown>
 
 const isOld = (key?: Buffer): boolean => /^d![^!]*\.1!/.test(String(key))
 
-async function openState(path: string): Promise<BinaryLevelDatabase> {
+async function openState(path: string): Promise<SerialDatabase> {
   const db = await openStateDatabase(path)
   const batch = db.batch.bind(db)
   const iterator = db.iterator.bind(db)

@@ -3,13 +3,13 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
+import type { SerialDatabase } from '@instar/disk/level'
 import { BuildProgressEstimator } from '../../src/build/build-progress-estimator.js'
 import { ConversionCursor } from '../../src/build/cursor.js'
 import { flushLogToTables, openStateDatabase } from '../../src/state/database.js'
 
 let directory: string
-let db: BinaryLevelDatabase
+let db: SerialDatabase
 
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-gauge-'))

@@ -29,10 +29,10 @@ async function start(later: Array<TestObjectInit['versions'][number]>, overrides
   const store = await startStore([v1, ...later], { openState, ...overrides })
   await store.write(v1, ({ notes }) => Promise.all(['a', 'b'].map(title => notes.put(title, { title }))))
   const listStored = async () =>
-    (await level.iterator().all()).flatMap(([key, value]) => (key.includes('!notes!') ? value.toString() : []))
+    (await level.keys({}).all()).flatMap(key => (key.includes('!notes!') ? String(level.getSync(key)) : []))
   const listNotes = () => store.read(v2, ({ notes }) => notes.values().all())
-  const readFormat = async () => /"format":(\d)/.exec(String(await level.get(Buffer.from('meta'))))?.[1]
-  return { ...store, listStored, listNotes, readFormat, level: () => level, directory: () => level.location }
+  const readFormat = async () => /"format":(\d)/.exec(String(level.getSync(Buffer.from('meta'))))?.[1]
+  return { ...store, listStored, listNotes, readFormat, level: () => level, directory: () => level.location! }
 }
 
 describe('a conversion in place', () => {
@@ -327,7 +327,7 @@ describe('after an unfinished conversion', () => {
       const generation = (await readStateMeta(directory()))?.kept?.at(-1)?.generation ?? 0
       const meta = await restoreRetainedState({ directory: directory(), generation, className: 'Store', nowMs: 0 })
       const key = Buffer.from(`d!${meta.spaces.object}!!notes!a`)
-      const stored = await useAndClose(await openStateDatabase(directory()), db => db.get(key))
+      const stored = await useAndClose(await openStateDatabase(directory()), db => Promise.resolve(db.getSync(key)))
       return [meta.current, String(stored), meta.conversions?.some(each => each.state === meta.spaces.object)]
     }
     expect(await restoreNewest()).toEqual([1, '{"title":"a"}', false])

@@ -21,9 +21,11 @@ let batches: string[][]
 async function openSender(limits: Partial<HostRuntimeLimits> = {}): Promise<void> {
   const openState = async (path: string) => {
     const db = await openStateDatabase(path)
-    db.on('write', (writes: Array<{ type: string; key: Buffer }>) =>
+    const batch = db.batch.bind(db)
+    db.batch = async (writes, options) => {
+      await batch(writes, options)
       batches.push(writes.map(({ type, key }) => `${type} ${key.toString('latin1', 0, 2)}`).sort())
-    )
+    }
     return db
   }
   sender = await createTestObject({
@@ -183,7 +185,7 @@ it.each([false, true])(
 it('an unreadable call becomes one dead letter, which a retry keeps', async () => {
   await sender.close()
   await useAndClose(await openStateDatabase(stateDirectory()), db =>
-    db.put(Buffer.from(toOutboxKey(1)), Buffer.from('damaged'))
+    db.batch([{ type: 'put', key: Buffer.from(toOutboxKey(1)), value: Buffer.from('damaged') }])
   )
   await openSender()
   await sender.restart()

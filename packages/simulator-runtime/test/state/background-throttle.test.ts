@@ -59,3 +59,9 @@ it('ends the current pause and all later ones when its signal aborts', async () 
   hurry.abort()
   await expect(resting.then(() => pace.pauseAfterStep(hourMs))).resolves.toBeUndefined()
 })
+
+it('waits for lagging queries without a time limit', async () => {
+  let looks = 0
+  await new BackgroundThrottle({ isLagging: () => ++looks < 5 && 'queries' }).pauseAfterStep(0)
+  expect(looks).toBe(5)
+})

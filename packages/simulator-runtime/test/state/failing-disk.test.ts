@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { InstarError } from '@instar/formats'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
+import type { SerialDatabase } from '@instar/disk/level'
 import { openStateDatabase } from '../../src/state/database.js'
 import type { SimulationObjectFailure } from '../../src/peer.js'
 import type { Mapping } from '../../src/index.js'
@@ -25,7 +25,7 @@ function fail(on: 'read' | 'write', key: Buffer): void {
   throw Object.assign(new Error(`IO error: /state/000007.log: ${says}`), { code: 'LEVEL_IO_ERROR' })
 }
 
-async function openState(path: string): Promise<BinaryLevelDatabase> {
+async function openState(path: string): Promise<SerialDatabase> {
   const db = await openStateDatabase(path)
   const batch = db.batch.bind(db)
   const getSync = db.getSync.bind(db)

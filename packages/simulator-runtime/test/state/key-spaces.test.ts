@@ -1,4 +1,4 @@
-import type { BinaryLevelDatabase } from '@instar/disk/level'
+import { SerialDatabase } from '@instar/disk/level'
 import { MemoryLevel } from 'memory-level'
 import { expect, it, vi } from 'vitest'
 import { deleteUnusedKeySpaces, toKeySpacePrefix } from '../../src/state/key-spaces.js'
@@ -11,7 +11,7 @@ it('deletes a large state in parts, and leaves its neighbours as they are', asyn
   await db.batch(keys.map(key => ({ type: 'put', key: Buffer.from(key), value: Buffer.of(1) })))
   const pause = vi.fn(() => Promise.resolve())
   const options = { signal: new AbortController().signal, pause }
-  expect(await deleteUnusedKeySpaces(db as unknown as BinaryLevelDatabase, space => space !== 'b', options)).toBe(1)
+  expect(await deleteUnusedKeySpaces(new SerialDatabase(db), space => space !== 'b', options)).toBe(1)
   expect(pause).toHaveBeenCalledTimes(3)
   expect((await db.keys().all()).map(String)).toEqual(keys.filter(key => !key.startsWith(toKeySpacePrefix('b'))).sort())
 })

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
+import type { SerialDatabase } from '@instar/disk/level'
 import { WriteLayer } from '../../src/state/write-layer.js'
 import { StateStore } from '../../src/state/store.js'
 
@@ -12,7 +12,7 @@ function fakeDatabase() {
     snapshot: () => {
       snapshots++
       return {
-        close: async () => {
+        close: () => {
           snapshots--
         }
       }
@@ -20,7 +20,7 @@ function fakeDatabase() {
     batch: (operations: unknown[], { sync }: { sync: boolean }) =>
       new Promise<void>((done, fail) => batches.push({ size: operations.length, sync, done, fail }))
   }
-  return { db: db as unknown as BinaryLevelDatabase, batches, openSnapshots: () => snapshots }
+  return { db: db as unknown as SerialDatabase, batches, openSnapshots: () => snapshots }
 }
 
 const layerOf = (...keys: string[]): WriteLayer => {

@@ -1,16 +1,15 @@
 import { mkdtemp, open, rm, writeFile, type FileHandle } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { Level } from 'level'
 import { expect, it, onTestFinished, vi } from 'vitest'
+import { openStateDatabase } from '../../src/state/database.js'
 import { WriteLayer } from '../../src/state/write-layer.js'
 import { StateStore, writeBatchSynced } from '../../src/state/store.js'
 
 async function openStore(options: { sync: boolean }) {
   const directory = await mkdtemp(join(tmpdir(), 'instar-logs-'))
-  const db = new Level<Buffer, Buffer>(directory, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
+  const db = await openStateDatabase(directory)
   onTestFinished(() => db.close().then(() => rm(directory, { recursive: true })))
-  await db.open()
   const store = new StateStore(db, { ...options, onBroken: () => undefined })
   const layer = new WriteLayer()
   layer.entries.set('key', Buffer.from('value'))
@@ -36,7 +35,7 @@ it('a durable commit also syncs a log that LevelDB has left behind unsynced', as
 it('with durability disk, a write during or after the deletion of an old state syncs the older log', async () => {
   const { directory, store, layer, sync } = await openStore({ sync: true })
   await writeFile(join(directory, '000001.log'), '')
-  await store.runBackgroundWrite(() => store.db.clear({}).then(() => store.tryCommit(layer)))
+  await store.runBackgroundWrite(() => store.db.clearChunk({}).then(() => store.tryCommit(layer)))
   expect(sync).toHaveBeenCalledTimes(2)
   await store.tryCommit(layer)
   expect(sync).toHaveBeenCalledTimes(4)

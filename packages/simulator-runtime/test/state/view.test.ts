@@ -4,22 +4,21 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
+import { openStateDatabase, type StateDatabase } from '../../src/state/database.js'
 import { NewStateAccessForTransform } from '../../src/state/transform-access.js'
 import { CommandStateAccess, QueryStateAccess } from '../../src/state/request-access.js'
 import { StateStore } from '../../src/state/store.js'
 import { PrefixedStateView } from '../../src/state/view.js'
 
 let directory: string
-let db: BinaryLevelDatabase
+let db: StateDatabase
 let oracle: Level
 let round = 0
 
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-view-'))
-  db = new Level<Buffer, Buffer>(join(directory, 'mine'), { keyEncoding: 'buffer', valueEncoding: 'buffer' })
+  db = await openStateDatabase(join(directory, 'mine'))
   oracle = new Level(join(directory, 'oracle'))
-  await db.open()
   await oracle.open()
 })
 
