@@ -1,8 +1,8 @@
 // The planner with the types of real collections.
-import { summarizeCollections } from '@instar/bundler/collections'
+import { describeUnconvertedCollections, summarizeCollections } from '@instar/bundler/collections'
 import { omitUndefined } from '@instar/formats'
 import { draftPromotion, draftRelease, draftRevert, findRevertTarget, type BuiltClass } from '@instar/planner'
-import { collection } from '@instar/simulator-runtime'
+import { change, collection, defineUpgrade, type Change } from '@instar/simulator-runtime'
 import { describe, expect, it } from 'vitest'
 import * as z from 'zod'
 import {
@@ -16,13 +16,15 @@ import {
   type StatusOptions,
   type VersionSpec
 } from '../../packages/planner/test/builders.js'
+import { defineStore } from '../../packages/simulator-runtime/test/fixtures/collections.js'
 
 const tasksOf = (fields: z.ZodRawShape, indexes = {}, others = {}) =>
   summarizeCollections({ tasks: collection(z.string(), z.strictObject(fields), { indexes }), ...others })!
 const [title, due] = [z.string(), z.string().optional()]
 const plain = tasksOf({ title })
 const indexed = tasksOf({ title }, { byTitle: ['title'] })
-const larger = tasksOf({ title, due }, {}, { tags: collection(z.string(), z.int()) })
+const tags = collection(z.string(), z.int())
+const larger = tasksOf({ title, due }, {}, { tags })
 const renamed = tasksOf({ summary: title })
 type Collections = typeof plain | undefined
 
@@ -53,6 +55,13 @@ describe('a release that keeps the state', () => {
     expect(descriptor).toMatchObject({ runtime: '>=0.6.0', classes: [{ compatible: true, collections: after.hash }] })
   })
 
+  it('has another hash for each normalisation, so that peers check all entries', () => {
+    const hashes = [title, title.trim(), title.toLowerCase(), z.string().trim()].map(
+      each => tasksOf({ title: each }).hash
+    )
+    expect(hashes.map(each => hashes.indexOf(each))).toEqual([0, 1, 2, 1])
+  })
+
   it('is refused with the path, a stub and the next command', async () => {
     await expect(release(classWith(renamed), publish([[plain]]))).rejects.toThrowErrorMatchingInlineSnapshot(`
       [InstarError: new.ts converts no data, but its collections differ from version 1.
@@ -69,6 +78,11 @@ describe('a release that keeps the state', () => {
   it.each([
     ['a class without collections', classWith(undefined), 'collections.tasks is gone'],
     ['a subclass that forgets the option', classWith(undefined), 'pass the option `collections` to its defineClass'],
+    [
+      'a class that adds a computed default',
+      classWith(tasksOf({ title, due, at: z.number().default(() => Date.now()) }, {}, { tags })),
+      'collections.tasks has a new field at, whose default is a time or a random value'
+    ],
     ['a class that undoes an addition', classWith(plain), 'collections.tasks.due is gone'],
     [
       'an upgrade without a transform',
@@ -135,6 +149,24 @@ describe('an upgrade that converts the state', () => {
   ])('is a migration if its `from` %s', async (_, module) => {
     const { descriptor } = await release(module, publish([[indexed]]))
     expect(descriptor.classes).toMatchObject([{ compatible: true, transform: module.facts.transform }])
+  })
+
+  it.each([
+    ['default', title.default('a'), title.default('b'), 'title has another default ("b", was "a")'],
+    ['option', z.iso.datetime(), z.iso.datetime({ precision: 3 }), 'title has a new option (precision 3)']
+  ])('needs a change for another %s', async (_, before, after, text) => {
+    const [Old, New] = [z.strictObject({ title: before }), z.strictObject({ title: after })]
+    const [from, to] = [Old, New].map(Task => defineStore({ tasks: collection(z.string(), Task) }))
+    const [old, next] = [tasksOf(Old.shape), tasksOf(New.shape)]
+    const releaseWith = (changes: Change[]) => {
+      const lines = describeUnconvertedCollections(defineUpgrade({ from: from!, to: to!, changes }))
+      const module = derived(old, next)
+      const facts = { ...module.facts, ...(lines.length > 0 && { unconverted: lines }) }
+      return release({ ...module, facts }, publish([[old]]))
+    }
+    await expect(releaseWith([])).rejects.toThrow(text)
+    const { descriptor } = await releaseWith([change(Old, New, { up: () => ({}), down: () => ({}) })])
+    expect(descriptor.classes).toMatchObject([{ transform: 'entries' }])
   })
 
   it('is a patch once the published collections have its new types', async () => {

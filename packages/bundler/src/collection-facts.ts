@@ -1,6 +1,6 @@
 // Summarizes and compares the collections of classes. Their types are compared like those of a contract, in the same normal form.
 
-import type { CollectionDefinitions } from '@instar/simulator-runtime'
+import type { CollectionDefinitions, UpgradeDefinition } from '@instar/simulator-runtime'
 import {
   formatContractDifferences,
   listCollectionTypes,
@@ -14,7 +14,9 @@ import {
 import {
   compileCollections,
   inspectValidator,
+  observeNormalisations,
   ShapeLinker,
+  type CollectionPair,
   type CollectionType,
   type IndexDefinition
 } from '@instar/simulator-runtime/shapes'
@@ -24,7 +26,7 @@ import { hashJson, hashNormalForm } from './validators/normal-form.js'
 
 /** A serializable summary of the collections of a class. */
 export interface CollectionsSummary {
-  /** Identifies the names, the types and the indexes, for `ClassUpgrade.collections`. */
+  /** Identifies the names, the types, the normalisations and the indexes, for `ClassUpgrade.collections`. */
   readonly hash: string
   readonly types: SerialisedContractTypes
   readonly byName: Readonly<Record<string, CollectionSummary>>
@@ -35,6 +37,8 @@ interface CollectionSummary {
   readonly typeHash: string
   /** The description of each index, such as `email (unique)`, by its name. */
   readonly indexes: Readonly<Record<string, string>>
+  /** The names of the fields whose default is a time or a random value. */
+  readonly computedFields: readonly string[]
 }
 
 /**
@@ -49,11 +53,13 @@ export function summarizeCollections(definitions: CollectionDefinitions | undefi
     each.name,
     hashTypes(each),
     each.hasHiddenRules,
-    each.indexes.map(formatIndex).sort()
+    each.indexes.map(formatIndex).sort(),
+    ...observeNormalisations(inspectValidator(each.definition.value)).map(String).sort()
   ])
   const summarize = (type: CollectionType): CollectionSummary => ({
     typeHash: hashTypes(type),
-    indexes: Object.fromEntries(type.indexes.map(index => [index.name, formatIndex(index)]))
+    indexes: Object.fromEntries(type.indexes.map(index => [index.name, formatIndex(index)])),
+    computedFields: type.defaults.computedFields
   })
   return {
     hash: hashJson(identities).slice(0, 16),
@@ -87,6 +93,23 @@ export function compareCollections(
   before: CollectionsSummary | undefined,
   after: CollectionsSummary | undefined
 ): CollectionsComparison {
+  const differences = [...listTypeDifferences(before, after), ...listNewComputedDefaults(before, after)]
+  const difference = describeFirst(differences)
+  return { ...(difference !== undefined && { difference }), unexplained: formatContractDifferences(differences) }
+}
+
+/** Whether the types of `after` differ from those of `before` only by additions. */
+export function onlyAddsToCollections(
+  before: CollectionsSummary | undefined,
+  after: CollectionsSummary | undefined
+): boolean {
+  return listTypeDifferences(before, after).length === 0
+}
+
+function listTypeDifferences(
+  before: CollectionsSummary | undefined,
+  after: CollectionsSummary | undefined
+): ContractDifference[] {
   // Skip a collection whose normal form is the same. Only the release of its library could make a difference there.
   const changedIn = (summary: CollectionsSummary | undefined) =>
     Object.fromEntries(
@@ -95,21 +118,49 @@ export function compareCollections(
       )
     )
   const { pairs, differences } = pairCollections({ old: changedIn(before), new: changedIn(after) }, new ShapeLinker())
-  const ofDetails = listCollectionTypes(pairs)
+  return [...differences.filter(each => !each.isUncertain), ...pairs.flatMap(listDetailDifferences)]
+}
+
+/** The running version writes entries without such a field until the switch, so no rehearsal can show that all entries have it. */
+function listNewComputedDefaults(
+  before: CollectionsSummary | undefined,
+  after: CollectionsSummary | undefined
+): ContractDifference[] {
+  return Object.entries(before?.byName ?? {}).flatMap(([name, old]) => {
+    const fields = (after?.byName[name]?.computedFields ?? []).filter(each => !old.computedFields.includes(each))
+    return fields.map(field => ({
+      path: `collections.${name}`,
+      what: `has a new field ${field}, whose default is a time or a random value`,
+      stub: '// An upgrade stores that value once in each entry\nchanges: []',
+      isUncertain: false
+    }))
+  })
+}
+
+/** Lists the defaults and the options in which the two types of a collection differ. */
+export function listDetailDifferences(pair: CollectionPair): ContractDifference[] {
+  const functions =
+    pair.value.old.kind === 'object' ? 'up: () => ({}), down: () => ({})' : 'up: value => value, down: value => value'
+  const stub = `// This change stores each entry again, with its old defaults\nchange(Old, New, { ${functions} })`
+  return listCollectionTypes([pair])
     .flatMap(root => compareDetails(root, false))
     // The release of a library can decide whether a key may be absent, so the peers check that on their entries.
     .filter(each => !each.isWidening && !each.what.endsWith(' be absent'))
-    .map(({ path, what }): ContractDifference => ({ path, what, stub: rewriteStub, isUncertain: false }))
-  const certain = [...differences.filter(each => !each.isUncertain), ...ofDetails]
-  const [first] = certain
-  return {
-    ...(first && { difference: `${first.path} ${first.what}` }),
-    unexplained: formatContractDifferences(certain)
-  }
+    .map(({ path, what }) => ({ path, what, stub, isUncertain: false }))
 }
 
-const rewriteStub =
-  '// This change stores each entry again, with its old defaults\nchange(Old, New, { up: () => ({}), down: () => ({}) })'
+/** Returns the lines of an error message for the collections that a derived upgrade leaves as they are, although their defaults or options differ. */
+export function describeUnconvertedCollections({ derivation }: Partial<UpgradeDefinition>): string[] {
+  const unconverted = (derivation?.collections ?? []).filter(pair => {
+    const { up, down } = derivation?.compileStored?.(pair.value) ?? {}
+    return up === down
+  })
+  return formatContractDifferences(unconverted.flatMap(listDetailDifferences))
+}
+
+function describeFirst([first]: readonly ContractDifference[]): string | undefined {
+  return first && `${first.path} ${first.what}`
+}
 
 /** Describes the first difference between the names or the types of two sets of collections. An addition counts, but an index does not. */
 export function findCollectionMismatch(
@@ -118,9 +169,8 @@ export function findCollectionMismatch(
 ): string | undefined {
   const lacking = Object.keys(published?.byName ?? {}).find(name => sources?.byName[name] === undefined)
   if (lacking !== undefined) return `the collection ${lacking} is missing`
-  const { difference } = compareCollections(published, sources)
-  const reverse = compareCollections(sources, published).difference
-  return difference ?? reverse?.replace(/ is gone$/, ' is new')
+  const reverse = describeFirst(listTypeDifferences(sources, published))
+  return describeFirst(listTypeDifferences(published, sources)) ?? reverse?.replace(/ is gone$/, ' is new')
 }
 
 /** Returns the diff of the indexes of those collections that both classes have, for the plan of a release. */

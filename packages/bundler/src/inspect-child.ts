@@ -2,17 +2,29 @@ import { dirname, isAbsolute, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 import { describeFailureOfConfinedCode, installSourceMappedStackTraces, lockDown } from '@instar/sandbox/confinement'
+import { countAmbientReads, trapAmbientInputs } from '@instar/simulator-runtime/shapes'
+import { findLoadTimeProblem } from './load-time-values.js'
 import { extractModuleMetadata, type ModuleInspectionReply, type ModuleMetadata } from './module-metadata.js'
 
 /** Imports a module and summarizes its default export. Runs in the child process that `inspectModule` starts. */
 async function inspect(): Promise<ModuleInspectionReply> {
   try {
-    const module = (await import(url)) as { default: ClassDefinition | UpgradeDefinition }
-    const facts = { ...extractModuleMetadata(module.default), ...locateAssets(module.default) }
+    const readsBefore = countAmbientReads()
+    const definition = await load(url)
+    const mayDependOnLoad = countAmbientReads() > readsBefore
+    const metadata = { ...extractModuleMetadata(definition), ...locateAssets(definition) }
+    const loadTimeProblem = mayDependOnLoad
+      ? await findLoadTimeProblem(definition, copy => load(`${url}?${copy}`))
+      : undefined
+    const facts = { ...metadata, ...(loadTimeProblem !== undefined && { loadTimeProblem }) }
     return { facts: attempts.length === 0 ? facts : { ...facts, attempts } }
   } catch (thrown) {
     return { flaw: describeLoadError(thrown) }
   }
+}
+
+async function load(address: string): Promise<ClassDefinition | UpgradeDefinition> {
+  return ((await import(address)) as { default: ClassDefinition | UpgradeDefinition }).default
 }
 
 /** Finds the assets of the new class. An upgrade's module can also contain the old class, whose assets are ignored. */
@@ -36,6 +48,7 @@ function describeLoadError(thrown: unknown): string {
 
 const url = pathToFileURL(process.argv[2] ?? '').href
 const traceOf = installSourceMappedStackTraces(each => each === url)
+trapAmbientInputs()
 const attempts = lockDown()
 process.on('uncaughtException', thrown => process.send?.({ flaw: describeLoadError(thrown) }, () => process.exit(1)))
 // Wait for the parent's message, because this process may be started before the module has been built.

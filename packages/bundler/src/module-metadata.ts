@@ -19,7 +19,7 @@ import type {
 import { diffDerivedUpgrade, type ContractDiffLine } from '@instar/simulator-runtime/derive'
 import { compileInPlaceCode } from '@instar/simulator-runtime/shapes'
 import { listCallableMethods } from '@instar/simulator-runtime/topics'
-import { type CollectionsSummary, summarizeCollections } from './collection-facts.js'
+import { type CollectionsSummary, describeUnconvertedCollections, summarizeCollections } from './collection-facts.js'
 import { compareContracts, type ContractSummary, summarizeContract } from './contract-facts.js'
 import { assertGrpcChangesHandled } from './grpc-upgrade.js'
 import { extractProgramMetadata, type ProgramMetadata } from './program-metadata.js'
@@ -62,6 +62,10 @@ export interface ModuleMetadata {
   readonly inPlace?: Readonly<Record<'converted' | 'reversed', readonly string[]>> & {
     readonly rebuildsUntyped: boolean
   }
+  /** The lines of an error message, if a derived upgrade does not convert a collection whose defaults or options differ. */
+  readonly unconverted?: readonly string[]
+  /** Says which default or converter gives stored entries another value each time the module loads. */
+  readonly loadTimeProblem?: string
   /** The methods of the old contract that a peer refuses after its upgrade. Absent if there are none. */
   readonly refused?: readonly string[]
   /** The options of the new class that decide how it behaves, by name. The value is a short text, or empty for a flag or a function. */
@@ -209,15 +213,23 @@ function summarizeDerivation(
   old: Contract,
   next: ClassDefinition,
   upgrade: Partial<UpgradeDefinition>
-): Pick<ModuleMetadata, 'refusable' | 'diff' | 'stored' | 'inPlace'> {
+): Pick<ModuleMetadata, 'refusable' | 'diff' | 'stored' | 'inPlace' | 'unconverted'> {
   const { derivation, oldCollections } = upgrade
   if (derivation === undefined) return {}
   const { refusable, stored, hasOwnTransform } = derivation
   const classes = { old: omitUndefined({ collections: oldCollections }), new: next }
   const diff = diffDerivedUpgrade({ old, new: next.contract }, derivation, classes)
-  const { layout, reversed = [] } = compileInPlaceCode(upgrade) ?? {}
+  const { layout, reversed: reversible = [] } = compileInPlaceCode(upgrade) ?? {}
+  const reversed = reversible.filter(name => layout?.rebuilt.includes(name))
   const inPlace = layout && { converted: layout.converted, reversed, rebuildsUntyped: layout.rebuildsUntyped }
-  return { refusable, diff, ...(!hasOwnTransform && { stored }), ...omitUndefined({ inPlace }) }
+  const unconverted = describeUnconvertedCollections(upgrade)
+  return {
+    refusable,
+    diff,
+    ...(!hasOwnTransform && { stored }),
+    ...omitUndefined({ inPlace }),
+    ...(unconverted.length > 0 && { unconverted })
+  }
 }
 
 function summarizeOptions(

@@ -1,7 +1,12 @@
 // The shapes of validators and their links, with which the build compares two contracts. Authors do not use this entry point.
+export { countAmbientReads, observeAmbientInputs, trapAmbientInputs } from './ambient/ambient-inputs.js'
 export { compileCollections, type CollectionType } from './collections/collection-type.js'
+export { listDefaults } from './collections/defaults.js'
+export { hasNewNormalisation, observeNormalisations } from './collections/normalisations.js'
 export type { IndexDefinition } from './collections/indexes.js'
 export { compileInPlaceCode } from './conversion/layout.js'
+export { observeConverter } from './conversion/purity.js'
+export type { CollectionPair } from './definition/derive/collections.js'
 export { formatTypePath, type TopLevelTypePair } from './definition/derive/differences.js'
 export { listLinksRecursively, ShapeLinker, type ShapeLink } from './definition/derive/link.js'
 export { listTopLevelTypes, pairContractMethods } from './definition/derive/methods.js'
@@ -12,6 +17,7 @@ export {
   expandUnion,
   isNullishShape,
   isOptionalShape,
+  listShapesRecursively,
   listUnionOptions,
   mergeConstraints,
   normalisationDescription,

@@ -6,7 +6,13 @@ import { sampleStoredData, type CallsSpecification } from '@instar/check'
 import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 import { describeFailureOfConfinedCode, lockDown } from '@instar/sandbox/confinement'
 import { draftUpgradeOptions, type DraftedVersion } from '@instar/simulator-runtime/derive'
-import { compareCollections, findCollectionMismatch, summarizeCollections } from '../collection-facts.js'
+import { hasNewNormalisation, trapAmbientInputs, type CollectionPair } from '@instar/simulator-runtime/shapes'
+import {
+  compareCollections,
+  findCollectionMismatch,
+  listDetailDifferences,
+  summarizeCollections
+} from '../collection-facts.js'
 import { compareContracts, summarizeContract } from '../contract-facts.js'
 import { describeStoredDifference, groupStoredValues, listLostFields } from './stored-layout.js'
 
@@ -81,7 +87,11 @@ async function draft(request: DraftChildRequest): Promise<DraftChildReply> {
   })
   const { methods } = summarizeContract(old.definition.contract)
   const unsampled = samples[0]?.failed ?? methods.flatMap(each => (each.kind === 'command' ? each.name : []))
-  const { lines, isNeeded } = draftUpgradeOptions({ old, new: next, stored, unsampled })
+  const hidden = {
+    hasNewNormalisation,
+    hasOtherDetails: (pair: CollectionPair) => listDetailDifferences(pair).length > 0
+  }
+  const { lines, isNeeded } = draftUpgradeOptions({ old, new: next, stored, unsampled, hidden })
   const { difference: unconverted } = compareCollections(collections, summarizeCollections(next.definition.collections))
   return { lines, isNeeded: isNeeded || unconverted !== undefined }
 }
@@ -94,6 +104,7 @@ function toVersion(loaded: Exports, { name, modules }: VersionNames): DraftedVer
     : undefined
 }
 
+trapAmbientInputs()
 const attempts = lockDown()
 // Exit explicitly. The classes may have started timers that would keep the process alive.
 const reply = (message: DraftChildReply): void => void process.send?.(message, () => process.exit(0))

@@ -3,6 +3,7 @@
 import { once } from 'node:events'
 import { pathToFileURL } from 'node:url'
 import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
+import { trapAmbientInputs } from '@instar/simulator-runtime/shapes'
 import { contractOfDefinition } from '@instar/simulator-runtime/topics'
 import { describeFailureOfConfinedCode, lockDown } from '@instar/sandbox/confinement'
 import { compareCodecs } from './compare-codecs.js'
@@ -36,6 +37,7 @@ async function compare({ published, module, isUpgrade }: ValidatorRequest): Prom
   return { differences: [...ofPublished, ...ofUpgrade] }
 }
 
+trapAmbientInputs()
 const attempts = lockDown()
 // Exit explicitly. The modules may have started timers that would keep the process alive.
 const reply = (message: object): void => void process.send?.(message, () => process.exit(0))

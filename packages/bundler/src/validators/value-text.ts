@@ -1,5 +1,7 @@
 // Describes the values that validators return. Two bundles have different classes, so only the contents of their values can be compared.
 
+import { observeAmbientInputs } from '@instar/simulator-runtime/shapes'
+
 /** Returns a value as source text. The order of its fields does not matter. */
 export function formatValue(value: unknown, outer: readonly object[] = []): string {
   if (typeof value === 'string') return JSON.stringify(value)
@@ -33,22 +35,16 @@ export function flattenValue(value: unknown): Map<string, string> {
 }
 
 /**
- * Returns the text of a default value. If the value depends on the time or on chance, or cannot be computed, the text only says so.
- * zod does not show whether a default is a function, so this function computes it at two different times.
+ * Returns the text of a default value. If the value depends on the time, on chance or on the locale, or cannot be computed, the text only
+ * says so. zod does not show whether a default is a function, so this function observes it.
  */
 export function formatDefaultValue(compute: () => unknown): string {
-  const [first, second] = [computeAt(compute, 0, 0), computeAt(compute, Date.UTC(2111, 10, 22, 13, 44, 55, 666), 0.99)]
-  return first !== undefined && first === second ? first : 'a computed value'
+  const { value, input } = observeAmbientInputs(() => [tryToFormat(compute), tryToFormat(compute)])
+  const [first, second] = value
+  return first !== undefined && first === second && input === undefined ? first : 'a computed value'
 }
 
-function computeAt(compute: () => unknown, nowMs: number, chance: number): string | undefined {
-  const real = { Date, random: Math.random }
-  globalThis.Date = new Proxy(Date, {
-    apply: target => String(new target(nowMs)),
-    construct: (target, args) => Reflect.construct(target, args.length === 0 ? [nowMs] : args) as Date,
-    get: (target, key) => (key === 'now' ? () => nowMs : (Reflect.get(target, key) as unknown))
-  })
-  Math.random = () => chance
+function tryToFormat(compute: () => unknown): string | undefined {
   try {
     const value = compute()
     if (!(value instanceof Promise)) return formatValue(value)
@@ -57,8 +53,5 @@ function computeAt(compute: () => unknown, nowMs: number, chance: number): strin
   } catch {
     // The function needs something that only a real call has. The comparison with real values still runs it.
     return undefined
-  } finally {
-    globalThis.Date = real.Date
-    Math.random = real.random
   }
 }

@@ -50,6 +50,7 @@ export async function toBuiltClass(
         'BadInput',
         `The name ${noServiceClassName} stands for a peer without a service: rename the class.`
       )
+    if (facts.loadTimeProblem !== undefined) throw new InstarError('BadInput', `In ${entry}, ${facts.loadTimeProblem}.`)
     const { attempts = [] } = facts
     const hints = attempts.length === 0 ? [] : [`When ${entry} was loaded, ${describeForbiddenActions(attempts)}.`]
     if (facts.hasUnsignedWatches)

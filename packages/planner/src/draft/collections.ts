@@ -1,8 +1,7 @@
 // The code of a release must agree with the published class about the types of the stored entries. A release that keeps the state may
 // only add to the collections. An upgrade that converts the state must start from the published collections.
 
-import type { CollectionsSummary } from '@instar/bundler'
-import { compareCollections, findCollectionMismatch } from '@instar/bundler/collections'
+import { compareCollections, findCollectionMismatch, onlyAddsToCollections } from '@instar/bundler/collections'
 import { classesAtVersion, haveCompatibleState, InstarError, type Descriptor } from '@instar/formats'
 import {
   createBadInputError,
@@ -28,6 +27,11 @@ export async function assertCollectionsAreExplained(built: BuiltClassUpgrade, co
   const { log, place } = context
   const { oldClass } = built.change.fields
   if (oldClass === undefined || context.reverts !== undefined) return
+  const { facts, source } = built.module
+  if (facts.unconverted !== undefined && built.change.fields.transform !== 'none') {
+    const lines = [`${source} has no change for collections whose defaults or options differ.`, ...facts.unconverted]
+    throw new InstarError('BadInput', lines.join('\n'), { detail: { isListing: true } })
+  }
   const refusal = await findRefusal(built, oldClass, built.sourceVersion, context)
   if (refusal === undefined) return
   const suitsBase =
@@ -56,7 +60,7 @@ async function findRefusal(
   const { collections } = published.facts
   if (keepsState) {
     const mayUndo = version !== context.place.mainBase || context.reads?.includes(version) === true
-    return mayUndo && onlyUndoesAdditions(collections, expected)
+    return mayUndo && onlyAddsToCollections(expected, collections)
       ? undefined
       : refuseUnconvertedEntries(source, version, compareCollections(collections, expected).unexplained, facts)
   }
@@ -65,10 +69,6 @@ async function findRefusal(
   return createBadInputError(
     `${source} does not start from the collections of version ${version}: in its \`from\`, ${mismatch}. Pass the class of version ${version} as \`from\`, or write a new upgrade with instar upgrade draft.`
   )
-}
-
-function onlyUndoesAdditions(published: CollectionsSummary | undefined, next: CollectionsSummary | undefined): boolean {
-  return compareCollections(next, published).difference === undefined
 }
 
 function refuseUnconvertedEntries(

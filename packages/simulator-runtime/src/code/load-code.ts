@@ -3,6 +3,7 @@ import {
   InstarError,
   messageOf,
   type CodeRef,
+  type ConversionLayout,
   type HostPlan,
   type StateKeyPrefixes,
   type UpgradeStep
@@ -168,11 +169,11 @@ export async function loadHostPlanCode(plan: HostPlan, load: (ref: CodeRef) => P
  * @throws InstarError BundleLoadFailed
  */
 export function loadInPlaceCode(
-  upgrade: CodeRef & { readonly version: number },
+  upgrade: CodeRef & { readonly version: number; readonly layout?: ConversionLayout },
   load: (ref: CodeRef) => Promise<unknown>
 ): Promise<InPlaceCode | undefined> {
   return createDefinitionLoader(load)(upgrade, `The conversion to version ${upgrade.version}`, definition =>
-    definition.instar === 'upgrade' ? compileInPlaceCode(definition) : undefined
+    definition.instar === 'upgrade' ? compileInPlaceCode(definition, upgrade.layout) : undefined
   )
 }
 

@@ -10,7 +10,7 @@ import { formatLiteral } from '../definition/derive/shapes/shape.js'
 import { isObjectWithFields, type PlainObject } from '../definition/derive/values.js'
 import type { ByteKey } from '../state/write-layer.js'
 import { encodeParts, isSortable } from './ordered-key.js'
-import { decodeStoredValue } from './stored-value.js'
+import { decodeStoredText, decodeStoredValue } from './stored-value.js'
 
 /** One index of a collection. */
 export interface IndexDefinition {
@@ -31,11 +31,16 @@ export interface PathStep {
 
 /** The default of a field in one option of a union, or in the only object that has the field. */
 export interface FieldDefault {
-  /** The literal fields that identify the option, each with the text of its value. */
-  readonly tags: ReadonlyArray<readonly [key: string, literal: string]>
+  /** The fields that identify the option. */
+  readonly tags: readonly OptionTag[]
+  /** The tags of each enclosing object on the path, from the outermost one. Absent if none has a tag. */
+  readonly outer?: ReadonlyArray<readonly OptionTag[]>
   /** The default as stored JSON. */
   readonly json: string
 }
+
+/** A field that an object must have, and the text of each value that the field may have. Without a text, it may have any value. */
+export type OptionTag = readonly [key: string, ...literals: string[]]
 
 /** An index, and the key prefix of its rows. */
 export interface MountedIndex extends IndexDefinition {
@@ -85,7 +90,7 @@ export function listRows(
   // This runs for each write, so it uses loops, which are several times as fast as `flatMap`.
   const rows: Array<{ index: MountedIndex; row: ByteKey }> = []
   for (const index of indexes) {
-    const columns = index.fields.map(path => readPath(value, path, 0, []))
+    const columns = index.fields.map(path => readPath(value, path, [], []))
     const list = columns.find(each => each.length !== 1) ?? [undefined]
     for (const item of list)
       rows.push({
@@ -106,22 +111,35 @@ export function describeUniqueIndex({ name, fields }: IndexDefinition): string {
   return `${paths.join(' and ')} in the unique index ${name}`
 }
 
-/** Adds the one value at a path to `found`, or one value for each item if the path passes through a list. */
-function readPath(value: unknown, path: readonly PathStep[], depth: number, found: unknown[]): unknown[] {
-  const step = path[depth]
+/**
+ * Adds the one value at a path to `found`, or one value for each item if the path passes through a list.
+ * @param outer the values through which the path has already passed
+ */
+function readPath(value: unknown, path: readonly PathStep[], outer: unknown[], found: unknown[]): unknown[] {
+  const step = path[outer.length]
   if (step === undefined) {
     found.push(isSortable(value) ? value : undefined)
     return found
   }
   const { key, isList } = step
   let field: unknown
-  if (isObjectWithFields(value)) field = Object.hasOwn(value, key) ? value[key] : readDefault(value, step)
-  if (isList === undefined) return readPath(field, path, depth + 1, found)
-  for (const item of Array.isArray(field) ? field : []) readPath(item, path, depth + 1, found)
+  if (isObjectWithFields(value)) field = Object.hasOwn(value, key) ? value[key] : readDefault(value, step, outer)
+  outer.push(value)
+  if (isList === undefined) readPath(field, path, outer, found)
+  else for (const item of Array.isArray(field) ? field : []) readPath(item, path, outer, found)
+  outer.pop()
   return found
 }
 
-function readDefault(object: PlainObject, { defaults }: PathStep): unknown {
-  const found = defaults?.find(({ tags }) => tags.every(([key, literal]) => formatLiteral(object[key]) === literal))
-  return found && decodeStoredValue(Buffer.from(found.json))
+function readDefault(object: PlainObject, { defaults }: PathStep, outer: readonly unknown[]): unknown {
+  const found = defaults?.find(
+    each => hasTags(object, each.tags) && (each.outer ?? []).every((tags, i) => hasTags(outer[i] as PlainObject, tags))
+  )
+  return found && decodeStoredText(found.json)
+}
+
+function hasTags(object: PlainObject, tags: readonly OptionTag[]): boolean {
+  return tags.every(([key, ...literals]) =>
+    literals.length === 0 ? Object.hasOwn(object, key) : literals.includes(formatLiteral(object[key]))
+  )
 }

@@ -41,8 +41,17 @@ export function decodeStoredValue(bytes: Buffer): unknown {
   const last = offered
   offered = undefined
   if (last?.bytes === bytes) return last.value
-  const text = bytes.toString()
+  return decodeStoredText(bytes.toString())
+}
+
+/** Like {@link decodeStoredValue}, but for the text of the bytes. */
+export function decodeStoredText(text: string): unknown {
   return text.includes(`{"${tagPrefix}`) ? untag(JSON.parse(text)) : JSON.parse(text)
+}
+
+/** Returns a value as a read would return it. The result shares no part with the original. */
+export function copyStoredValue(value: unknown): unknown {
+  return decodeStoredText(encodeStoredValue(value).toString())
 }
 
 /** Whether JSON keeps a value as it is. Most values are, and `JSON.stringify` is then several times as fast as with a replacer. */

@@ -3,6 +3,8 @@
 
 import { isSameJson, type ConversionLayout } from '@instar/formats'
 import { compileCollections, type CollectionType, type CollectionTypes } from '../collections/collection-type.js'
+import { hasSameDefaults } from '../collections/defaults.js'
+import { hasNewNormalisation } from '../collections/normalisations.js'
 import { computeIndexId, type IndexDefinition, type PathStep } from '../collections/indexes.js'
 import type { UpgradeDefinition } from '../definition/define-upgrade.js'
 import type { CollectionPair } from '../definition/derive/collections.js'
@@ -18,7 +20,7 @@ import {
 import { isNullishShape, normalisationDescription } from '../definition/derive/shapes/shape.js'
 import type { MappedEntry } from '../definition/twin.js'
 import { CollectionConversion } from './collection-conversion.js'
-import { mayBeImpure } from './purity.js'
+import { isPureConversion } from './purity.js'
 
 /** The code of a derived upgrade that leaves some collections where they are. */
 export interface InPlaceCode {
@@ -28,59 +30,89 @@ export interface InPlaceCode {
   readonly conversions: ReadonlyMap<string, CollectionConversion>
   /** For each new index whose rows an old index already has, the id of that old index. */
   readonly sharedIndexIds: ReadonlyMap<string, string>
-  /** The new collections that a rollback must convert back while calls wait. */
+  /** The new collections that have a way back. A rollback converts the rebuilt ones among them while calls wait. */
   readonly reversed: readonly string[]
   readonly derivation: DerivedUpgradeMetadata
 }
 
-/** Returns `undefined` unless the upgrade's transform is derived, and leaves at least one collection where it is. */
-export function compileInPlaceCode(upgrade: Partial<UpgradeDefinition>): InPlaceCode | undefined {
+/**
+ * Returns `undefined` unless the upgrade's transform is derived, and leaves at least one collection where it is.
+ * @param recorded the layout of a conversion that has begun. It stays, even if this release of Instar would choose another
+ */
+export function compileInPlaceCode(
+  upgrade: Partial<UpgradeDefinition>,
+  recorded?: ConversionLayout
+): InPlaceCode | undefined {
   const { derivation, oldCollections, to } = upgrade
   const { collections: pairs = [], compileStored, declared } = derivation ?? {}
   if (derivation === undefined || compileStored === undefined) return undefined
   const types = { old: compileCollections(oldCollections), new: compileCollections(to?.collections) }
-  const byHand = declared?.collections ?? {}
-  const handWritten = Object.values(byHand).flatMap(({ renamed: _, ...functions }) =>
+  const compiled = pairs.map((pair): CompiledPair => ({
+    ...pair,
+    types: { old: types.old.get(pair.old), new: types.new.get(pair.new) } as OldAndNew<CollectionType>,
+    keys: compileStored(pair.key),
+    values: compileStored(pair.value)
+  }))
+  const layout = recorded ?? chooseLayout(compiled, derivation, types)
+  const staying = compiled.filter(each => !layout.rebuilt.includes(each.new))
+  if (staying.length === 0) return undefined
+  const converted = staying.filter(each => layout.converted.includes(each.new))
+  const conversions = new Map(
+    converted.map(each => [each.new, new CollectionConversion(each.types, each.value, each.values)])
+  )
+  const reversed = [...types.new.keys()].filter(
+    name => pairs.some(each => each.new === name) || declared?.collections?.[name]?.down !== undefined
+  )
+  return {
+    layout,
+    types,
+    conversions,
+    sharedIndexIds: new Map(staying.flatMap(listSharedIndexIds)),
+    reversed,
+    derivation
+  }
+}
+
+interface CompiledPair extends CollectionPair {
+  readonly types: OldAndNew<CollectionType>
+  readonly keys: ConverterPair
+  readonly values: ConverterPair
+}
+
+function chooseLayout(
+  pairs: readonly CompiledPair[],
+  derivation: DerivedUpgradeMetadata,
+  types: OldAndNew<CollectionTypes>
+): ConversionLayout {
+  const handWritten = Object.values(derivation.declared?.collections ?? {}).flatMap(({ renamed: _, ...functions }) =>
     Object.values(functions).map(String)
   )
-  const [kept, conversions, sharedIndexIds] = [
-    new Array<string>(),
-    new Map<string, CollectionConversion>(),
-    new Map<string, string>()
-  ]
-  for (const pair of pairs) {
-    const both = { old: types.old.get(pair.old), new: types.new.get(pair.new) } as OldAndNew<CollectionType>
-    // A hand-written function may add entries to any collection that it names.
-    const isNamedByHand = handWritten.some(code => new RegExp(`\\b${pair.new}\\b`).test(code))
-    if (isNamedByHand || !canConvertInPlace(pair, both, compileStored(pair.key))) continue
-    const converters = compileStored(pair.value)
-    if (isIdentity(converters) && areSameCollections(pair, both)) kept.push(pair.new)
-    else conversions.set(pair.new, new CollectionConversion(both, pair.value, converters))
-    for (const index of both.new.indexes) {
-      const old = findIndexWithSameRows(index, both.old, isIdentity(converters) ? undefined : pair.value)
-      if (old !== undefined) sharedIndexIds.set(computeIndexId(index), computeIndexId(old))
-    }
-  }
-  if (kept.length + conversions.size === 0) return undefined
+  // A hand-written function declares a collection by naming it. The peer refuses its writes to any other.
+  const isNamedByHand = (name: string): boolean => handWritten.some(code => new RegExp(`\\b${name}\\b`).test(code))
+  const staying = pairs.filter(each => !isNamedByHand(each.new) && canConvertInPlace(each))
+  const kept = staying.filter(areSameCollections).map(each => each.new)
+  const converted = staying.map(each => each.new).filter(name => !kept.includes(name))
   const rebuilt = [...new Set([...types.old.keys(), ...types.new.keys()])].filter(
-    name => !kept.includes(name) && !conversions.has(name)
+    name => !staying.some(each => each.new === name)
   )
-  const rebuildsUntyped = changesUntypedData(derivation, types)
-  const reversed = rebuilt.filter(
-    name => types.new.has(name) && (pairs.some(each => each.new === name) || byHand[name]?.down !== undefined)
-  )
-  const layout = { kept, converted: [...conversions.keys()], rebuilt, rebuildsUntyped }
-  return { layout, types, conversions, sharedIndexIds, reversed, derivation }
+  return { kept, converted, rebuilt, rebuildsUntyped: changesUntypedData(derivation, types) }
 }
 
 /** Whether each entry keeps its key, and its new form depends on nothing but its old form. */
-function canConvertInPlace(pair: CollectionPair, types: OldAndNew<CollectionType>, keys: ConverterPair): boolean {
-  const hasSameKeys = pair.old === pair.new && isIdentity(keys) && types.old.hasTextKeys === types.new.hasTextKeys
-  const isImpure = listLinksRecursively(pair.value).some(each => mayBeImpure(each.change))
-  const hasNewComputedDefault = !isSubset(types.new.computedFields, types.old.computedFields)
+function canConvertInPlace({ old, new: next, types, keys, value }: CompiledPair): boolean {
+  const hasSameKeys = old === next && isIdentity(keys) && types.old.hasTextKeys === types.new.hasTextKeys
+  const hasNewComputedDefault = !isSubset(types.new.defaults.computedFields, types.old.defaults.computedFields)
   // Without such an index, the new version could store entries for which the old form has no room.
   const keepsUniqueIndexes = isSubset(listUniqueWidths(types.old), listUniqueWidths(types.new))
-  return hasSameKeys && !isImpure && !hasNewComputedDefault && keepsUniqueIndexes
+  return hasSameKeys && !hasNewComputedDefault && keepsUniqueIndexes && isPureConversion(value)
+}
+
+/** Lists the new indexes whose rows an old index already has, each with the id of that old index. */
+function listSharedIndexIds({ types, value, values }: CompiledPair): Array<[id: string, oldId: string]> {
+  return types.new.indexes.flatMap(index => {
+    const old = findIndexWithSameRows(index, types.old, isIdentity(values) ? undefined : value)
+    return old === undefined ? [] : [[computeIndexId(index), computeIndexId(old)]]
+  })
 }
 
 /** Lists the number of fields of each unique index. A conversion can rename or compute those fields. */
@@ -94,8 +126,9 @@ function isSubset<T>(some: readonly T[], all: readonly T[]): boolean {
   return some.every(item => count(some, item) <= count(all, item))
 }
 
-/** Whether both versions accept the same entries, and have the same indexes. Rules in code are equal only in the same validator. */
-function areSameCollections({ key, value }: CollectionPair, { old, new: next }: OldAndNew<CollectionType>): boolean {
+/** Whether both versions accept and read the same entries, and have the same indexes. Rules in code are equal only in the same validator. */
+function areSameCollections({ key, value, values, types: { old, new: next } }: CompiledPair): boolean {
+  if (!isIdentity(values) || !hasSameDefaults(value) || hasNewNormalisation(value)) return false
   const listIds = ({ indexes }: CollectionType): string[] => indexes.map(computeIndexId).sort()
   const hasSameTypes = old.hasHiddenRules
     ? [key, value].every(each => isSameValidator(each.old, each.new))

@@ -1,73 +1,57 @@
-// An entry that keeps its old form is converted again at each read. So its converters must return the same result every time.
+// An entry that keeps its old form is converted again at each read. So `up` must return the same result every time. Instar first runs it
+// on sample values, and rebuilds a collection whose `up` is not pure. A sample can miss a branch, so each real entry is observed too.
+//
+// `down` need not be pure. It runs once for each write, and a value that `up` does not restore is stored in its new form too.
 
-import type { Change } from '../definition/change.js'
-import type { ValueConverter } from '../definition/derive/converters.js'
+import { observeAmbientInputs } from '../ambient/ambient-inputs.js'
+import { observeOutcome, varying, type Outcome } from '../collections/outcomes.js'
+import { listSampleValues } from '../collections/sample-values.js'
+import { copyStoredValue } from '../collections/stored-value.js'
+import type { Convert } from '../definition/change.js'
+import { listLinksRecursively, type ShapeLink, type TypeChange } from '../definition/derive/link.js'
+import { observeNormalisations } from '../collections/normalisations.js'
 
-const impurePattern =
-  /\bnow\s*\(|\bnew Date\s*(?:\(\s*\)|[^\s(])|\brandom|\bgetRandomValues\b|\btoLocale|\blocaleCompare\b|\bIntl\b/i
+const outcomesByChange = new WeakMap<TypeChange, readonly Outcome[]>()
 
-/**
- * Whether the code of a change shows that it may use the clock, random numbers, the locale or other entries. Its collection is then built before the
- * switch, so that each entry is converted only once. A function reaches other entries only through its second parameter.
- */
-export function mayBeImpure(change: Change | undefined): boolean {
-  return [change?.up, change?.down].some(
-    convert => convert !== undefined && (convert.length > 1 || impurePattern.test(String(convert)))
-  )
+/** Whether the new form of a value depends on nothing but its old form, as far as sample values show. */
+export function isPureConversion(link: ShapeLink): boolean {
+  const changes = listLinksRecursively(link).flatMap(each => each.change ?? [])
+  return changes.every(isPureChange) && !observeNormalisations(link.new).includes(varying)
 }
 
-/** Returns the error for a converter whose impurity {@link mayBeImpure} has missed, for example in a function that it calls. */
+function isPureChange(change: TypeChange): boolean {
+  if (change.up === undefined) return true
+  // With its second parameter, a function declares that it may look up other entries.
+  if ([change.up, change.down].some(each => each !== undefined && each.length > 1)) return false
+  const outcomes = observeConverter(change)
+  // A function that has thrown for every sample is unknown.
+  return !outcomes.includes(varying) && outcomes.some(each => each !== undefined)
+}
+
+/** Runs the `up` of a change on sample values. */
+export function observeConverter(change: TypeChange): readonly Outcome[] {
+  const convert = (sample: unknown): unknown => {
+    const result = change.up?.(copyStoredValue(sample), undefined as unknown as Convert)
+    // The real conversion refuses an asynchronous function.
+    if (result instanceof Promise) result.catch(() => undefined)
+    return result
+  }
+  const outcomes =
+    outcomesByChange.get(change) ?? listSampleValues(change.old).map(sample => observeOutcome(() => convert(sample)))
+  outcomesByChange.set(change, outcomes)
+  return outcomes
+}
+
+/** Runs a conversion. @throws TypeError if it has read the clock, random numbers or the locale */
+export function runPurely<T>(convert: () => T): T {
+  const { value, input } = observeAmbientInputs(convert)
+  if (input !== undefined) throw createImpurityError(`uses ${input}`)
+  return value
+}
+
+/** Returns the error for a converter whose impurity no sample value has shown. */
 export function createImpurityError(what: string): TypeError {
   return new TypeError(
     `a converter ${what}: use only its first parameter, or declare its second parameter \`convert\`, so that Instar converts each entry once`
   )
-}
-
-function refuseClock(): never {
-  throw createImpurityError('reads the clock')
-}
-
-function refuseRandom(): never {
-  throw createImpurityError('uses random numbers')
-}
-
-const dateWithoutClock: ProxyHandler<DateConstructor> = {
-  apply: refuseClock,
-  construct: (target, args) => (args.length === 0 ? refuseClock() : (Reflect.construct(target, args) as Date)),
-  get: (target, key) => (key === 'now' ? refuseClock : (Reflect.get(target, key) as unknown))
-}
-
-/** Wraps a converter, so that it throws if it uses `Date` as a clock, or `Math.random`. Converters are synchronous, so no other code notices. */
-export function withoutClockAndRandom(convert: ValueConverter): ValueConverter {
-  return value => {
-    // oxlint-disable-next-line typescript/unbound-method -- it is only put back
-    const [date, { random }] = [Date, Math]
-    globalThis.Date = new Proxy(date, dateWithoutClock)
-    Math.random = refuseRandom
-    try {
-      return convert(value)
-    } finally {
-      globalThis.Date = date
-      Math.random = random
-    }
-  }
-}
-
-/** Returns the time zone in which `Date` computes local times. */
-export function findTimeZone(): string {
-  return process.env['TZ'] ?? new Intl.DateTimeFormat().resolvedOptions().timeZone
-}
-
-/** Wraps a converter, so that it computes local times in this time zone. That is slow, so use it only if the machine has another zone. */
-export function inTimeZone(zone: string, convert: ValueConverter): ValueConverter {
-  return value => {
-    const { TZ: own } = process.env
-    process.env['TZ'] = zone
-    try {
-      return convert(value)
-    } finally {
-      if (own === undefined) delete process.env['TZ']
-      else process.env['TZ'] = own
-    }
-  }
 }

@@ -222,19 +222,20 @@ describe('the check before the switch', () => {
   })
 
   let counter = 0
-  const hide = (create: () => unknown) => create
   it.each([
-    ['reads the clock', hide(() => Date.now())],
-    ['uses random numbers', hide(() => Math.random())],
-    ['gives another result each time', hide(() => randomUUID())],
-    ['gives another result each time', hide(() => counter++)]
-  ])('refuses a converter that %s in a function that it calls', async (what, create) => {
+    ['uses the clock', () => Date.now()],
+    ['uses the clock', () => Temporal.Now.plainDateISO().toString()],
+    ['uses random numbers', () => Math.random() < 2],
+    ['uses random numbers', () => randomUUID()],
+    ['uses the locale', () => 'a'.localeCompare('b')],
+    ['gives another result each time', () => counter++]
+  ])('refuses a converter that %s for an entry unlike all samples (%#)', async (what, create) => {
     const Stamped = Old.extend({ stamp: text })
     const to = defineStore({ users, notes: collection(text, Stamped) })
-    const changes = [change(Old, Stamped, { up: () => ({ stamp: String(create()) }), down: () => ({}) })]
+    const up = ({ title }: { title: string }) => ({ stamp: title === 'b' ? String(create()) : '' })
+    const changes = [change(Old, Stamped, { up, down: () => ({}) })]
     const { object } = await start([defineUpgrade({ from: v1, to, changes })])
     await expect((await object.rehearse(2)).run()).rejects.toThrow(`a converter ${what}: use only its first parameter`)
-    expect(new Date()).toBeInstanceOf(Date)
   })
 
   it('refuses data outside collections that the upgrade does not know', async () => {

@@ -11,9 +11,14 @@ const rename = change(Old, New, { renamed: { title: 'name' } })
 const down = ({ name }: { name: string }) => ({ title: name })
 const users = collection(text, z.int())
 
+const today = () => Math.floor(Date.now() / 86_400_000)
+const formatter = new Intl.NumberFormat()
+let counter = 0
+
 function compile(old: CollectionDefinitions, next: CollectionDefinitions, changes: Change[], options: object = {}) {
   const [from, to] = [defineStore({ users, ...old }), defineStore({ users, ...next })]
-  return compileInPlaceCode(defineUpgrade({ from, to, changes, ...options }))
+  const code = compileInPlaceCode(defineUpgrade({ from, to, changes, ...options }))
+  return code && { ...code, reversed: code.layout.rebuilt.filter(name => code.reversed.includes(name)) }
 }
 
 const compileNotes = (given: Change, options: object = {}) =>
@@ -32,7 +37,13 @@ describe('a derived upgrade', () => {
     ['reads the clock', () => ({ name: `${Date.now()}` })],
     ['creates the present date', () => ({ name: new Date().toISOString() })],
     ['uses the locale', () => ({ name: (1).toLocaleString() })],
-    ['uses random numbers', () => ({ name: randomUUID() })]
+    ['uses random numbers', () => ({ name: randomUUID() })],
+    ['uses Temporal', () => ({ name: Temporal.Now.plainDateISO().toString() })],
+    ['calls a function that reads the clock', () => ({ name: `${today()}` })],
+    ['uses a formatter', () => ({ name: formatter.format(1) })],
+    ['reads the clock only for an empty text', old => ({ name: (old as { title: string }).title || `${today()}` })],
+    ['counts its calls', () => ({ name: `${counter++}` })],
+    ['throws for every sample', old => ({ name: /^ISBN (.*)/.exec((old as { title: string }).title)![1] })]
   ])('rebuilds only the collection whose converter %s', (_, up) => {
     const code = compileNotes(change(Old, New, { up: up as never, down }))
     expect(code).toMatchObject({ layout: { kept: ['users'], converted: [], rebuilt: ['notes'] }, reversed: ['notes'] })
@@ -41,6 +52,29 @@ describe('a derived upgrade', () => {
   it('converts in place if a converter only parses a date', () => {
     const up = ({ title }: { title: string }) => ({ name: new Date(title).toISOString() })
     expect(compileNotes(change(Old, New, { up, down }))?.layout.converted).toEqual(['notes'])
+  })
+
+  it('converts in place if a converter only has a word such as `random` in its code', () => {
+    const up = ({ title }: { title: string }) => ({ name: title === 'random' ? 'now()' : title })
+    expect(compileNotes(change(Old, New, { up, down }))?.layout.converted).toEqual(['notes'])
+  })
+
+  it('keeps the layout that a conversion has recorded', () => {
+    const [from, to] = [Old, New].map(Note => defineStore({ notes: collection(text, Note) }))
+    const changes = [change(Old, New, { up: () => ({ name: `${today()}` }), down })]
+    const upgrade = defineUpgrade({ from: from!, to: to!, changes })
+    const recorded = { kept: [], converted: ['notes'], rebuilt: [], rebuildsUntyped: false }
+    expect(compileInPlaceCode(upgrade)).toBeUndefined()
+    expect(compileInPlaceCode(upgrade, recorded)?.conversions.has('notes')).toBe(true)
+  })
+
+  it.each([
+    ['kept', 'the same default and normalisation', text.trim().default('a')],
+    ['converted', 'another default', text.trim().default('b')],
+    ['converted', 'another normalisation', text.toLowerCase().default('a')]
+  ] as const)('lists a collection as %s if it has %s', (kind, _, title) => {
+    const [old, next] = [text.trim().default('a'), title].map(each => collection(text, z.object({ title: each })))
+    expect(compile({ notes: old! }, { notes: next! }, [])?.layout[kind]).toContain('notes')
   })
 
   it('rebuilds a collection with other keys, another name, or a new computed default', () => {

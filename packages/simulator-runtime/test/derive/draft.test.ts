@@ -5,8 +5,11 @@ import { type } from 'arktype'
 import * as v from 'valibot'
 import { expect, it } from 'vitest'
 import { z } from 'zod'
+import { hasSameDefaults } from '../../src/collections/defaults.js'
+import { hasNewNormalisation } from '../../src/collections/normalisations.js'
 import { draftUpgradeOptions } from '../../src/definition/derive/derive.js'
 import type { StoredDataSample } from '../../src/definition/derive/draft.js'
+import type { HiddenDifferences } from '../../src/definition/derive/rewritten-types.js'
 import {
   change,
   collection,
@@ -26,6 +29,8 @@ interface Version {
   readonly collections?: CollectionDefinitions
 }
 
+const hidden: HiddenDifferences = { hasNewNormalisation, hasOtherDetails: pair => !hasSameDefaults(pair.value) }
+
 function draft(old: Version, next: Version, stored: Record<string, unknown[]> = {}, unsampled: string[] = []) {
   const toClass = ({ methods, collections }: Version) =>
     defineClass(contract(methods), Object as never, collections && { collections })
@@ -41,7 +46,8 @@ function draft(old: Version, next: Version, stored: Record<string, unknown[]> = 
     old: { definition: scope.v1, name: 'v1', modules: { V1: scope.V1 } },
     new: { definition: scope.v2, name: 'v2', modules: { V2: scope.V2 } },
     stored: Object.entries(stored).map(([name, values]): StoredDataSample => ({ name, values, hasChanged: false })),
-    unsampled
+    unsampled,
+    hidden
   })
   const run = (FILL_IN?: unknown): UpgradeDefinition => {
     const source = lines.join('\n').replaceAll('.collections!', '.collections')
@@ -159,7 +165,7 @@ it('needs no upgrade for an extension', () => {
 it('asks for a transform if the new class has abandoned a sublevel', () => {
   const version = { definition: defineClass(contract({}), Object as never), name: 'v', modules: {} }
   const stored = [{ name: 'tasks', values: [task], hasChanged: true, isAbandoned: true }]
-  const { lines, isNeeded } = draftUpgradeOptions({ old: version, new: version, stored, unsampled: [] })
+  const { lines, isNeeded } = draftUpgradeOptions({ old: version, new: version, stored, unsampled: [], hidden })
   expect([lines.join('\n'), isNeeded]).toEqual([
     expect.stringMatching(/To move these values.*\n +tasks: FILL_IN/),
     true
@@ -229,4 +235,34 @@ it('needs no upgrade to adopt a sublevel, or to add an index', () => {
   ]
   expect(draft({ methods: {} }, keeping({ tasks: plain }), { tasks: [task] }).isNeeded).toBe(false)
   expect(draft(keeping({ tasks: plain }), keeping({ tasks: indexed })).isNeeded).toBe(false)
+})
+
+const [name, loss] = [z.string(), "'its form before the normalization'"]
+const rewriting = 'up: () => ({}), down: () => ({})'
+
+it.each([
+  ['another default', z.object({ name: name.default('a') }), z.object({ name: name.default('b') }), rewriting],
+  [
+    'a new normalisation',
+    z.object({ name }),
+    z.object({ name: name.trim() }),
+    `${rewriting}, loses: { name: ${loss} }`
+  ],
+  [
+    'another normalisation',
+    z.object({ names: z.array(name.trim()) }),
+    z.object({ names: z.array(name.toLowerCase()) }),
+    `${rewriting}, loses: { names: ${loss} }`
+  ],
+  ['a normalised value', z.string(), name.trim(), `up: value => value, down: value => value, loses: ${loss}`]
+])('offers to store the entries again for %s', (_, Old, New, options) => {
+  const [old, next] = [Old, New].map(Value => keeping({ users: collection(z.string(), Value) }, { Value }))
+  const { text, isNeeded, run } = draft(old!, next!)
+  expect([text, isNeeded]).toEqual([expect.stringContaining(`change(V1.Value, V2.Value, { ${options} })`), true])
+  expect(() => run()).not.toThrow()
+})
+
+it('needs no upgrade for the same defaults and normalisations in other validators', () => {
+  const create = () => keeping({ users: collection(name, z.object({ name: z.string().trim().default('a') })) })
+  expect(draft(create(), create()).isNeeded).toBe(false)
 })

@@ -1,7 +1,13 @@
 // Guesses the `change(…)` that a changed type needs, and writes it as code. Errors of the build and `instar upgrade draft` show that code.
 
-import { findObjectShapesConvertedByField, type OldAndNew, type ShapeLink } from './link.js'
-import { formatShape, type ValidatorShape } from './shapes/shape.js'
+import {
+  findObjectShapesConvertedByField,
+  listLinksRecursively,
+  type OldAndNew,
+  type ShapeDifference,
+  type ShapeLink
+} from './link.js'
+import { formatShape, normalisationDescription, type ValidatorShape } from './shapes/shape.js'
 
 /** A type whose differences no `change(…)` covers yet. */
 export interface UnexplainedType {
@@ -14,6 +20,8 @@ export interface UnexplainedType {
   readonly fields: OldAndNew<readonly string[]> | undefined
   /** Whether a rule of the whole type differs. Only `up` and `down` cover that, even if they compute no field. */
   readonly hasOtherRules: boolean
+  /** The old fields that a new normalisation changes in stored entries, or `all` for a type that is no object. */
+  readonly normalised?: readonly string[] | 'all'
 }
 
 /**
@@ -21,12 +29,17 @@ export interface UnexplainedType {
  * @param gap returns the code for a value that the author must supply
  */
 export function writeChangeOptions(
-  { link, fields, hasOtherRules }: UnexplainedType,
+  { link, fields, hasOtherRules, normalised = [] }: UnexplainedType,
   gap: (type: ValidatorShape) => string
 ): string[] {
   const objects = findObjectShapesConvertedByField(link)
-  if (fields === undefined || objects === undefined)
-    return [`up: value => ${gap(link.new)}`, `down: value => ${gap(link.old)}`]
+  const loss = "'its form before the normalization'"
+  if (fields === undefined || objects === undefined) {
+    const isSameType = listLinksRecursively(link).every(each => each.notes.every(isNormalisationNote))
+    const [up, down] = isSameType ? ['value', 'value'] : [gap(link.new), gap(link.old)]
+    return [`up: value => ${up}`, `down: value => ${down}`, ...(normalised === 'all' ? [`loses: ${loss}`] : [])]
+  }
+  const losses = normalised === 'all' ? [] : normalised.map(key => `${toPropertyName(key)}: ${loss}`)
   const renamed = guessRenamedFields(link, fields)
   const olds = fields.old.filter(key => !renamed.has(key))
   const news = fields.new.filter(key => ![...renamed.values()].includes(key))
@@ -43,8 +56,14 @@ export function writeChangeOptions(
       ? [`up: ${parameter(olds)} => (${values('new', news)})`, `down: ${parameter(news)} => (${values('old', olds)})`]
       : hasOtherRules
         ? ['up: () => ({})', 'down: () => ({})']
-        : [])
+        : []),
+    ...(losses.length === 0 ? [] : [`loses: { ${losses.join(', ')} }`])
   ]
+}
+
+/** Whether a difference is only a normalisation that one of the two types lacks. */
+export function isNormalisationNote({ what }: ShapeDifference): boolean {
+  return what.endsWith(`(${normalisationDescription})`)
 }
 
 /** Pairs a field that is gone with a new field, if no other such field has the same type. Required new fields have priority over optional ones. */

@@ -18,7 +18,8 @@ import { convertWithLookups, type QueryRunner } from './lookups.js'
 import { findUndeclaredLoss } from './losses.js'
 import { inspectContract, type ContractShape } from './shapes/inspect.js'
 import type { ValidatorShape } from './shapes/shape.js'
-import { findPathOfLostValue, formatFirstIssue, keepUndeclaredFields, validateNow } from './values.js'
+import { keepUndeclaredFields } from './undeclared-fields.js'
+import { findPathOfDifference, formatFirstIssue, validateNow } from './values.js'
 
 /** The author's options for the collections of a derived upgrade. */
 export interface DerivedCollectionOptions {
@@ -159,8 +160,7 @@ export class CollectionConverter {
     const converted = await convertWithLookups(() => this.#convert(pair, 'down', original), runQuery)
     await viewOf(states.oldCollections, pair.old).put(...converted)
     const restored = await convertWithLookups(() => this.#convertAndParse(pair, 'up', converted), runQuery)
-    const lost = findPathOfLostValue(original, restored) ?? findPathOfLostValue(restored, original)
-    return lost === undefined ? 'nothing' : 'setAside'
+    return findPathOfDifference(original, restored) === undefined ? 'nothing' : 'setAside'
   }
 
   /** Whether a conversion leads to this collection of the new version, or from it. */
@@ -223,8 +223,10 @@ export function convertAndVerify(converters: EntryPartConverters, original: unkn
 function convertAndParse(converters: EntryPartConverters, direction: ConversionDirection, given: unknown): unknown {
   const { part, link } = converters
   const converted = converters[direction](given)
-  const result = validateNow(validatorOf(direction === 'up' ? link.new : link.old), converted)
-  if (result.issues === undefined) return part === 'key' ? converted : keepUndeclaredFields(result.value, converted)
+  const shape = direction === 'up' ? link.new : link.old
+  const result = validateNow(validatorOf(shape), converted)
+  if (result.issues === undefined)
+    return part === 'key' ? converted : keepUndeclaredFields(shape, result.value, converted)
   throw new TypeError(`\`${direction}\` gives an invalid ${part} (${formatFirstIssue(result.issues)})`)
 }
 

@@ -16,7 +16,7 @@ import {
 import { createLookupStub, pendingLookup } from './lookups.js'
 import { inspectValidator } from './shapes/inspect.js'
 import { expandUnion, listUnionOptions, type ShapeOfKind, type ValidatorShape } from './shapes/shape.js'
-import { createUnionOptionFinder, hasKind, isObjectWithFields, type PlainObject } from './values.js'
+import { findUnionOption, hasKind, isObjectWithFields, type PlainObject } from './values.js'
 
 /** `up` converts from the old version to the new one, and `down` converts back. */
 export type ConversionDirection = 'up' | 'down'
@@ -175,7 +175,6 @@ export class ConverterCompiler {
 
   #createForUnion(link: ShapeLink, direction: ConversionDirection): ValueConverter {
     const [from] = sides[direction]
-    const findOption = createUnionOptionFinder(link[from])
     const converters = new Map(
       listUnionOptions(link[from]).map(option => {
         const part = link.parts.find(each =>
@@ -185,7 +184,7 @@ export class ConverterCompiler {
       })
     )
     return value => {
-      const option = findOption(value)
+      const option = findUnionOption(link[from], value)
       return option === undefined ? value : converters.get(option)?.(value)
     }
   }

@@ -21,6 +21,7 @@ import {
   type ShapeLink
 } from './link.js'
 import { listTopLevelTypes, pairContractMethods } from './methods.js'
+import { addRewrittenTypes, type HiddenDifferences } from './rewritten-types.js'
 import { inspectContract, inspectValidator, type ContractShape } from './shapes/inspect.js'
 import { formatShape, listShapesRecursively, listUnionOptions, type ValidatorShape } from './shapes/shape.js'
 import { findPathOfLostValue, isObjectWithFields } from './values.js'
@@ -51,6 +52,7 @@ export interface StoredDataSample {
 
 /** The input of {@link draftUpgradeOptions}. */
 interface DraftUpgradeOptionsInit extends OldAndNew<DraftedVersion> {
+  readonly hidden: HiddenDifferences
   readonly stored: readonly StoredDataSample[]
   /** The commands whose writes are unknown, because no sample call of them has succeeded. */
   readonly unsampled: readonly string[]
@@ -78,7 +80,8 @@ export function draftUpgradeOptions(init: DraftUpgradeOptionsInit): { lines: str
   const ofStored = stored.flatMap(({ name, link }): TopLevelTypePair[] =>
     link ? [{ name, link, role: 'stored' }] : []
   )
-  const types = listUnexplainedTypes([...ofMethods, ...collections.types, ...ofStored])
+  const unexplained = listUnexplainedTypes([...ofMethods, ...collections.types, ...ofStored])
+  const types = addRewrittenTypes(unexplained, collections.pairs, init.hidden)
   // A `change(…)` converts one value, so it does not suit a changed list of arguments.
   const needsMethod = ({ link }: UnexplainedType) =>
     link.old.source === undefined || methods.some(each => each.args === link)
@@ -124,7 +127,7 @@ function draftCollections({ old, new: next }: OldAndNew<DraftedVersion>, linker:
     ])
   ]
   const lines = items.length === 0 ? [] : writeBlock('collections: {', items, '}')
-  return { old: Object.keys(shapes.old), types: listCollectionTypes(pairs), lines }
+  return { old: Object.keys(shapes.old), pairs, types: listCollectionTypes(pairs), lines }
 }
 
 /**
@@ -298,6 +301,9 @@ function writeChange(type: UnexplainedType, names: OldAndNew<ValidatorNames>): s
       ? ['// If the old and the new fields are unrelated, use `removed` and `added` instead.']
       : []),
     ...(option.startsWith('added') ? ['// Old entries and the calls of old callers get these values.'] : []),
+    ...(option === 'up: () => ({})'
+      ? ['// This stores each entry again, with the defaults that its readers have seen.']
+      : []),
     option
   ])
   const [old, next] = [nameOf(link, 'old', names), nameOf(link, 'new', names)]

@@ -47,6 +47,11 @@ export function findPathOfLostValue(given: unknown, other: unknown): string | un
   return undefined
 }
 
+/** Finds the first part in which two values differ, and returns its path. */
+export function findPathOfDifference(a: unknown, b: unknown): string | undefined {
+  return findPathOfLostValue(a, b) ?? findPathOfLostValue(b, a)
+}
+
 /** Like {@link findPathOfLostValue}, but for two arrays. The array `other` may be longer than `given`. */
 export function findPathOfLostArrayItem(given: readonly unknown[], other: readonly unknown[]): string | undefined {
   for (let i = 0; i < given.length; i++) {
@@ -63,23 +68,6 @@ export function validateNow(validator: StandardSchemaV1, value: unknown): Standa
   // Prevent an unhandled rejection. The error thrown below reports the problem.
   result.catch(() => undefined)
   throw new TypeError('its validator is asynchronous or has thrown, but a stored type must be validated synchronously')
-}
-
-/** Returns a validator's output, with the fields of its input that the validator has stripped. It copies only the parts that lack a field. */
-export function keepUndeclaredFields(output: unknown, input: unknown): unknown {
-  if (output === input || typeof output !== 'object' || output === null) return output
-  if (Array.isArray(output))
-    return Array.isArray(input) && input.some(item => typeof item === 'object')
-      ? output.map((item, i) => keepUndeclaredFields(item, input[i]))
-      : output
-  if (!isObjectWithFields(output) || !isObjectWithFields(input)) return output
-  let kept = output
-  for (const key of Object.keys(input)) {
-    const isDeclared = Object.hasOwn(output, key)
-    const field = isDeclared ? keepUndeclaredFields(output[key], input[key]) : input[key]
-    if (!isDeclared || field !== output[key]) kept = { ...kept, [key]: field }
-  }
-  return kept
 }
 
 /** Formats the first issue that a validator has reported, with its path. */
@@ -124,6 +112,13 @@ export function listParts(shape: ValidatorShape, value: unknown): Array<[string,
   ]
 }
 
+/** Returns the shape of one field of an object, or of one item of a list. Returns `undefined` if the type does not declare it. */
+export function findPartShape(shape: ValidatorShape, key: string): ValidatorShape | undefined {
+  if (shape.kind === 'list') return shape.items[Number(key)] ?? shape.rest
+  if (shape.kind !== 'object') return undefined
+  return Object.hasOwn(shape.fields, key) ? shape.fields[key] : shape.rest
+}
+
 /** Whether a value has the kind of a shape, such as a string or a list. Ignores the constraints and the parts. */
 export function hasKind(shape: ValidatorShape, value: unknown): boolean {
   switch (shape.kind) {
@@ -144,20 +139,22 @@ export function hasKind(shape: ValidatorShape, value: unknown): boolean {
   }
 }
 
-/**
- * Returns a function that finds the option of a union to which a value belongs. It runs the validators only if the value's kind and
- * discriminator fields leave several options.
- */
-export function createUnionOptionFinder(shape: ValidatorShape): (value: unknown) => ValidatorShape | undefined {
-  const options = listUnionOptions(shape).map(option => ({ option, tags: listDiscriminatorFields(option) }))
-  return value => {
-    const candidates = options.filter(
-      ({ option, tags }) =>
-        hasKind(option, value) && tags.every(([key, tag]) => hasKind(tag, (value as PlainObject)[key]))
-    )
-    if (candidates.length <= 1) return candidates[0]?.option
-    return candidates.find(({ option }) => isValidSync(option, value))?.option
-  }
+const optionsByUnion = /* @__PURE__ */ new WeakMap<ValidatorShape, ReturnType<typeof listTaggedOptions>>()
+
+/** Finds the option of a union to which a value belongs. It runs the validators only if the value's kind and discriminator fields leave several options. */
+export function findUnionOption(shape: ValidatorShape, value: unknown): ValidatorShape | undefined {
+  let options = optionsByUnion.get(shape)
+  if (options === undefined) optionsByUnion.set(shape, (options = listTaggedOptions(shape)))
+  const candidates = options.filter(
+    ({ option, tags }) =>
+      hasKind(option, value) && tags.every(([key, tag]) => hasKind(tag, (value as PlainObject)[key]))
+  )
+  if (candidates.length <= 1) return candidates[0]?.option
+  return candidates.find(({ option }) => isValidSync(option, value))?.option
+}
+
+function listTaggedOptions(shape: ValidatorShape) {
+  return listUnionOptions(shape).map(option => ({ option, tags: listDiscriminatorFields(option) }))
 }
 
 function isValidSync(shape: ValidatorShape, value: unknown): boolean {

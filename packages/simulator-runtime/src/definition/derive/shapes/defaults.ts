@@ -1,6 +1,6 @@
 // Two things that a validator does to its input, and that a shape does not show because fingerprints must stay as they are.
 
-import { validateNow } from '../values.js'
+import { findPartShape, validateNow } from '../values.js'
 import { isOptionalShape, type ValidatorShape } from './shape.js'
 
 interface LibraryFields {
@@ -9,9 +9,9 @@ interface LibraryFields {
   readonly props?: ReadonlyArray<{ readonly key: unknown; readonly default?: unknown }>
 }
 
-/** Returns the value that an object's validator fills in for an absent field, or `undefined` if it has none. */
+/** Returns the value that a validator fills in for an absent field of an object or item of a tuple, or `undefined` if it has none. */
 export function findDefault(object: ValidatorShape, key: string): unknown {
-  const field = object.kind === 'object' && Object.hasOwn(object.fields, key) ? object.fields[key] : undefined
+  const field = findPartShape(object, key)
   if (field === undefined || !isOptionalShape(field)) return undefined
   if (field.source !== undefined) {
     const result = validateNow(field.source.validator, undefined)
