@@ -19,6 +19,8 @@ export type EncodedCall = Pick<OutgoingCall, 'method' | 'args'>
 export interface ContractStep {
   readonly to: FacadeCode
   readonly convert: CallConverter
+  /** Like `convert`, but for a timer, a queued call or a dead letter. Such a call loses what the upgrade declares as lost. */
+  readonly convertStored: CallConverter
   /** Converts the result of the converted call back. `method` is the name of the original method. */
   readonly convertResult: (method: string, result: unknown) => unknown
 }
@@ -105,7 +107,8 @@ async function sendAlong(
   call: OutgoingCall
 ): Promise<Uint8Array | undefined> {
   const isBuiltIn = isBuiltInMethod(call.method)
-  const converted = step && (isBuiltIn ? call : await tryToConvertCall(step.convert, call))
+  const convert = call.request === undefined ? step?.convert : step?.convertStored
+  const converted = convert && (isBuiltIn ? call : await tryToConvertCall(convert, call))
   if (step?.to.contractId === undefined || converted === undefined) return undefined
   const next = { ...call, ...converted, className: step.to.className, contractId: step.to.contractId }
   const sent = await sendIfServed(outgoing, next)
@@ -149,7 +152,8 @@ function findStep(from: FacadeCode, to: FacadeCode): ContractStep | undefined {
     const inputs = { old: collectArgumentValidators(old.contract), new: collectArgumentValidators(next.contract) }
     const convertResult = (method: string, result: unknown): unknown =>
       methods.find(each => each[isUp ? 'old' : 'new'] === method)?.result[isUp ? 'down' : 'up'](result)
-    known.set(to, { to, convert: createCallConverter(isUp ? 'past' : 'future', methods, inputs), convertResult })
+    const create = (isStored: boolean) => createCallConverter(isUp ? 'past' : 'future', methods, inputs, isStored)
+    known.set(to, { to, convert: create(false), convertStored: create(true), convertResult })
     stepCache.set(from, known)
   }
   return known.get(to)

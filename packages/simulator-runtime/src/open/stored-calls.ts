@@ -3,8 +3,10 @@
 // - A rollback converts the calls of the undone contract, because peers may never serve that contract again.
 // - After the commit of an upgrade, the host converts the calls of older contracts in the background. Until then, the past simulation
 //   objects run them. The peer does not retire a contract before that.
+// - A stored call loses what the upgrade declares as lost, but a past simulation object would refuse it. So the trial already converts
+//   such timers, and such calls of the object to itself.
 // - The timers with `anyVersion` call the running object, so the switch itself converts them.
-// - After the restore of an older state, a converted call returns to the form that it had then.
+// - After a rollback or the restore of an older state, a converted call returns to the form that it had then.
 //
 // A call that another contract cannot express keeps its own. The status reports it if it cannot run.
 
@@ -38,7 +40,7 @@ import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entrie
 import { StateStore, writeBatchSynced } from '../state/store.js'
 import { WriteLayer } from '../state/write-layer.js'
 import { TimerTable } from '../timers/timer-table.js'
-import { withConvertedCall } from '../timers/timer.js'
+import { withConvertedCall, type StoredTimer } from '../timers/timer.js'
 import type { TimerManager } from '../timers/timers.js'
 import type { StateVersionChange } from '../record/changes.js'
 import type { HostDatabaseContext } from '../record/meta-record.js'
@@ -64,8 +66,10 @@ export async function convertStoredCallsForChange(
     await timers.convertAnyVersion(layer, object.revision, () => call => tryToConvertCall(convert ?? unchanged, call))
     const undoneIds = plan.undoneExtensions ?? plan.reverse?.flatMap(each => each.contractId ?? []) ?? []
     if (convert !== undefined) {
+      const convertBack = async (call: StoredTimer | StoredOutboxCall): Promise<EncodedCall | undefined> =>
+        call.earlier?.find(each => each.revision === object.revision) ?? tryToConvertCall(convert, call)
       const toOld: OutboxCallConverter = async send => {
-        const call = undoneIds.includes(send.contractId ?? '') ? await tryToConvertCall(convert, send) : undefined
+        const call = undoneIds.includes(send.contractId ?? '') ? await convertBack(send) : undefined
         const earlier = listCallsBefore(send.earlier, object.revision)
         return call && readdress({ ...send, version: object.version, earlier }, call, object)
       }
@@ -73,7 +77,7 @@ export async function convertStoredCallsForChange(
       await convertDeadLetters(db, toOld, layer)
       for (let undone = object.revision + 1; undone <= from.revision; undone++)
         for await (const timer of timers.queue(undone)) {
-          const call = await tryToConvertCall(convert, timer)
+          const call = await convertBack(timer)
           const earlier = listCallsBefore(timer.earlier, object.revision)
           if (call !== undefined)
             timers.put(layer, timer.name, withConvertedCall(timer, call, object.revision, earlier))
@@ -104,7 +108,7 @@ export function convertAnyVersionTimers(
     // The steps end early at a hand-written upgrade. The call then passes only if that upgrade has kept the types of its method.
     const reached = (steps.at(-1)?.to ?? own ?? findFacadeCode(previous, isOwn))?.contract
     const rest = count > 0 ? [] : [createKeepingConverter(object.contract, reached, revision < object.revision)]
-    const convert = chainConverters([...steps.map(each => each.convert), ...rest])
+    const convert = chainConverters([...steps.map(each => each.convertStored), ...rest])
     return call => tryToConvertCall(convert, call)
   })
 }
@@ -120,13 +124,13 @@ function createKeepingConverter(to: Contract, from: Contract | undefined, isExte
   return async (method, args) => ((args as unknown[]).length === 0 ? keep(method, args) : undefined)
 }
 
-interface StoredCallConverterInit extends Pick<HostRuntimeInit, 'log' | 'onUnconvertedCalls'> {
+interface StoredCallConverterInit extends Pick<HostRuntimeInit, 'log' | 'onUnconvertedCalls' | 'peer'> {
   readonly simulations: ServedVersionRegistry
   readonly outbox: Outbox
   readonly timers: TimerManager
 }
 
-/** Converts the stored calls of old contracts in the background, once the object can no longer roll back. */
+/** Converts the stored calls of old contracts in the background. Most of them wait until the object can no longer roll back. */
 export class StoredCallConverter {
   readonly #init: StoredCallConverterInit
   readonly #stopping = new AbortController()
@@ -152,7 +156,7 @@ export class StoredCallConverter {
     onUnconvertedCalls?.(pending.map(each => each.revision))
     this.#running = this.#running
       .then(() => this.#restoreEarlierForms(code.object))
-      .then(() => (isOnTrial || pending.length === 0 ? undefined : this.#convert(code, pending)))
+      .then(() => (pending.length === 0 ? undefined : this.#convert(code, pending, isOnTrial)))
       .catch((error: unknown) => log.warn({ err: error }, `stored calls could not be converted: ${messageOf(error)}`))
   }
 
@@ -180,13 +184,20 @@ export class StoredCallConverter {
     })
   }
 
-  async #convert(code: LoadedCode, pending: readonly FacadeCode[]): Promise<void> {
-    const { simulations, outbox, timers, onUnconvertedCalls } = this.#init
+  async #convert(code: LoadedCode, pending: readonly FacadeCode[], isOnTrial: boolean): Promise<void> {
+    const { simulations, outbox, timers, onUnconvertedCalls, peer } = this.#init
     const { signal } = this.#stopping
     for (const from of pending) {
       const steps = listContractSteps(code, from, 'newer').filter(each => each.to.role !== 'future')
+      const move = async (call: EncodedCall): Promise<MovedCall | undefined> => {
+        if (!isOnTrial) return convertAsFarAsPossible(steps, 'convertStored', call)
+        if ((await convertAsFarAsPossible(steps, 'convert', call))?.to === steps.at(-1)?.to) return undefined
+        const moved = await convertAsFarAsPossible(steps, 'convertStored', call)
+        return moved?.to === steps.at(-1)?.to ? moved : undefined
+      }
       await outbox.convertCalls(async send => {
-        const moved = send.contractId === from.contractId ? await convertAsFarAsPossible(steps, send) : undefined
+        const isDue = send.contractId === from.contractId && (!isOnTrial || send.peer === peer)
+        const moved = isDue ? await move(send) : undefined
         const earlier = addEarlierCall(send.earlier, { ...send, revision: from.revision })
         return (
           moved &&
@@ -194,23 +205,30 @@ export class StoredCallConverter {
         )
       })
       await timers.convert(from.revision, signal, async timer => {
-        const moved = await convertAsFarAsPossible(steps, timer)
+        const moved = await move(timer)
         return moved && withConvertedCall(timer, moved.call, moved.to.revision, addEarlierCall(timer.earlier, timer))
       })
     }
-    if (!signal.aborted && simulations.code === code) onUnconvertedCalls?.([])
+    if (!isOnTrial && !signal.aborted && simulations.code === code) onUnconvertedCalls?.([])
   }
+}
+
+/** A converted call, and the code that serves its contract. */
+interface MovedCall {
+  readonly call: EncodedCall
+  readonly to: FacadeCode
 }
 
 async function convertAsFarAsPossible(
   steps: readonly ContractStep[],
+  converter: 'convert' | 'convertStored',
   original: EncodedCall
-): Promise<{ readonly call: EncodedCall; readonly to: FacadeCode } | undefined> {
-  let moved
-  for (const { to, convert } of steps) {
-    const call: EncodedCall | undefined = await tryToConvertCall(convert, moved?.call ?? original)
+): Promise<MovedCall | undefined> {
+  let moved: MovedCall | undefined
+  for (const step of steps) {
+    const call = await tryToConvertCall(step[converter], moved?.call ?? original)
     if (call === undefined) break
-    moved = { call, to }
+    moved = { call, to: step.to }
   }
   return moved
 }
@@ -223,8 +241,12 @@ function chainConverters(converters: readonly CallConverter[]): CallConverter {
   }
 }
 
-function readdress(send: StoredOutboxCall, call: EncodedCall, { className, contractId }: FacadeCode): StoredOutboxCall {
-  return { ...send, ...call, className, contractId }
+function readdress(
+  send: StoredOutboxCall,
+  { method, args }: EncodedCall,
+  { className, contractId }: FacadeCode
+): StoredOutboxCall {
+  return { ...send, method, args, className, contractId }
 }
 
 async function convertQueuedCalls(

@@ -33,6 +33,7 @@ function defineTill(unit: string, Fee: z.ZodType<Fee>) {
     book: command(z.tuple([Fee]), z.void()),
     quote: query(z.tuple([]), Fee),
     send: command(z.tuple([Fee]), z.void()),
+    defer: command(z.tuple([Fee]), z.void()),
     ask: flow(z.tuple([]), Fee),
     subscribe: command(z.tuple([Fee, z.boolean()]), z.void())
   })
@@ -47,6 +48,9 @@ function defineTill(unit: string, Fee: z.ZodType<Fee>) {
     }
     send(fee: Fee): void {
       this.ctx.after('ben', contract).book(fee)
+    }
+    defer(fee: Fee): void {
+      this.ctx.after(this.ctx.id, contract).book(fee)
     }
     ask(): unknown {
       return this.ctx.peer('ben', contract).quote()
@@ -69,7 +73,8 @@ const derived = defineUpgrade({ from: v1, to: v2, changes: [toCents], stored: {}
 /** Adds shadow methods that change nothing, because a till has no state. */
 function withShadows({ implementation }: typeof v1) {
   const shadowed = class extends (implementation as new () => object) {}
-  for (const name of ['$book', '$send', '$subscribe']) Object.assign(shadowed.prototype, { [name]: () => opaque })
+  for (const name of ['$book', '$send', '$defer', '$subscribe'])
+    Object.assign(shadowed.prototype, { [name]: () => opaque })
   return shadowed
 }
 const twinCents = defineTill('cents', revision(2, Dollars))
@@ -79,15 +84,15 @@ const twin = defineUpgrade({
   twin: { map: () => undefined, future: withShadows(twinCents), past: withShadows(v1) }
 } as never)
 
-async function start(upgrade: TestVersions[number] = derived) {
+async function start(upgrade: TestVersions[number] = derived, first = v1) {
   ;[booked, isClosed] = [[], false]
   const directory = await mkdtemp(join(tmpdir(), 'instar-stored-calls-'))
-  const node = { versions: [v1, upgrade] } as const
+  const node = { versions: [first, upgrade] } as const
   const network = await createTestNetwork({ directory, nodes: { ada: node, ben: node } })
   onTestFinished(() => network.close().then(() => rm(directory, { recursive: true })))
   network.slowShare = 0
   const call = (version: 1 | 2, method: string, ...args: unknown[]) =>
-    network.at('ada', version, [v1, v2][version - 1]!.contract)[method]!(...args)
+    network.at('ada', version, [first, v2][version - 1]!.contract)[method]!(...args)
   const bookedWithin = async (ms: number): Promise<string[]> => {
     await network.run(ms)
     return booked.splice(0)
@@ -244,4 +249,60 @@ it.each([
   const ids = network.deadLetters('ada').map(each => each.id)
   await changeNode('ada', async ({ host }) => host.deadLetters()?.retry({ target: { ids } }))
   expect(await bookedWithin(1000)).toEqual([expected])
+})
+
+describe.each([
+  ['removed', { removed: { note: '' } }],
+  ['loses', { up: () => ({}), down: () => ({ note: '' }), loses: { note: 'the note' } }]
+])('a loss that `%s` declares', (_, options) => {
+  const Noted = z.object({ price: z.number(), note: z.string() })
+  const [from, to] = [defineTill('old', Noted), defineTill('new', Dollars)]
+  const changes = [change(Noted, Dollars, options as never)]
+  const startNoted = () => start(defineUpgrade({ from, to, changes, stored: {} }), from)
+  const fee = { price: 5, note: '!' }
+
+  it.each([true, false])('applies to a timer, and ends with a rollback (anyVersion: %s)', async anyVersion => {
+    const { changeNode, call, bookedWithin } = await startNoted()
+    await call(1, 'subscribe', fee, anyVersion)
+    await changeNode('ada', object => object.upgrade().then(() => object.host.swept()))
+    expect(await bookedWithin(10_000)).toEqual(['5 new'])
+    await changeNode('ada', object => object.rollBack(1, 'transform'))
+    expect(await bookedWithin(10_000)).toEqual(['5 old!'])
+    await changeNode('ada', upgradeAndRetire)
+    expect(await bookedWithin(10_000)).toEqual(['5 new'])
+  })
+
+  it.each([
+    ['both peers', ['ada', 'ben']],
+    ['the receiver', ['ben']]
+  ])('applies to a queued call after %s retired its contract', async (_who, names) => {
+    const { network, changeNode, call, bookedWithin } = await startNoted()
+    network.setConnected('ben', false)
+    await changeNode('ada', object => object.introduce(2))
+    await call(1, 'send', fee)
+    for (const name of names) await changeNode(name, upgradeAndRetire)
+    network.setConnected('ben', true)
+    expect(await bookedWithin(60_000)).toEqual(['5 new'])
+  })
+
+  it.each([
+    ['send', upgradeAndRetire],
+    ['defer', (object: TestObject) => object.upgrade().then(() => object.host.swept())]
+  ])('applies to a dead letter of %s', async (method, upgrade) => {
+    const { network, changeNode, call, bookedWithin } = await startNoted()
+    isClosed = true
+    await call(1, method, fee)
+    await network.run(1000)
+    isClosed = false
+    for (const name of ['ada', 'ben']) await changeNode(name, upgrade)
+    const ids = network.deadLetters('ada').map(each => each.id)
+    await changeNode('ada', async ({ host }) => host.deadLetters()?.retry({ target: { ids } }))
+    expect(await bookedWithin(1000)).toEqual(['5 new'])
+  })
+
+  it('does not apply to a caller that waits for the response', async () => {
+    const { network, changeNode } = await startNoted()
+    await changeNode('ada', object => object.upgrade())
+    await expect(network.at('ada', 1, from.contract)['book']!(fee)).rejects.toMatchObject({ code: 'Disallowed' })
+  })
 })

@@ -187,11 +187,15 @@ export function createLookupGuard(old: Contract, methods: readonly MethodPair[])
 /** Converts a call to another contract. It returns `undefined` or throws if that contract cannot express the call. */
 export type CallConverter = (method: string, args: unknown) => Promise<{ method: string; args: Arguments } | undefined>
 
-/** Returns the function that converts a call as the past or the future simulation object would, but without running it. */
+/**
+ * Returns the function that converts a call as the past or the future simulation object would, but without running it.
+ * @param isStored whether the call is a timer, a queued call or a dead letter. No caller can correct it, so a declared loss applies to it
+ */
 export function createCallConverter(
   role: Role,
   methods: readonly MethodPair[],
-  inputs: OldAndNew<Inputs>
+  inputs: OldAndNew<Inputs>,
+  isStored = false
 ): CallConverter {
   const { served, delegate } = roles[role]
   return async (method, args) => {
@@ -201,7 +205,7 @@ export function createCallConverter(
     const refuseLookup = (query: string): never => {
       throw new Disallowed(`a waiting call cannot look up ${query}`)
     }
-    const convertArguments = createArgumentConverter(role, pair, inputs)
+    const convertArguments = createArgumentConverter(role, pair, inputs, isStored)
     return { method: pair[delegate], args: await convertArguments(valid.value as Arguments, refuseLookup) }
   }
 }
@@ -210,13 +214,14 @@ export function createCallConverter(
  * Returns a function that converts a call's validated arguments to the other version's types. That function throws `Disallowed` if the
  * conversion would lose part of the arguments (R8).
  */
-function createArgumentConverter(role: Role, pair: MethodPair, inputs: OldAndNew<Inputs>) {
+function createArgumentConverter(role: Role, pair: MethodPair, inputs: OldAndNew<Inputs>, isStored = false) {
   const { served, delegate, inward, outward } = roles[role]
   const [own, other] = [served, delegate].map(side => inputs[side].get(pair[side])) as [Validator, Validator]
 
   const comparison: Partial<ArgumentComparison> = pair.args
   // The sender of a message gets no response, and no later version could take the message instead. So it loses what stored data loses.
-  const findLoss = (pair.isTopic ? comparison.findUndeclaredLoss : comparison.findLoss) ?? findPathOfLostArrayItem
+  const findLoss =
+    (pair.isTopic || isStored ? comparison.findUndeclaredLoss : comparison.findLoss) ?? findPathOfLostArrayItem
 
   // Compares the arguments with the result of converting them and back. A lost value is always a difference. An added value is a difference
   // only if the caller uses the new version. For a caller of the old version, added values are fine, because the upgrade adds the same
