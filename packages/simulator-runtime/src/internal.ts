@@ -47,6 +47,7 @@ export {
 export { listRows, toCollectionPrefix } from './collections/indexes.js'
 export { formatKeyBytes } from './collections/ordered-key.js'
 export { decodeStoredValue, encodeStoredValue } from './collections/stored-value.js'
+export { createNameMatcher } from './definition/derive/data-names.js'
 export { findUndeclaredLoss } from './definition/derive/losses.js'
 export { inspectValidator } from './definition/derive/shapes/inspect.js'
 export { isOptionalShape, listUnionOptions, type ValidatorShape } from './definition/derive/shapes/shape.js'

@@ -1,7 +1,7 @@
 // Converts states in memory as a peer does. The upgrade's own transform and reverse transform compute the result. Before they convert an
 // entry, this file runs the author's converters on it, because a finding must say which converter is at fault, and for which value.
 
-import { isDeclaredLoss, messageOf } from '@instar/formats'
+import { messageOf } from '@instar/formats'
 import {
   compileCollections,
   encodeStoredValue,
@@ -17,6 +17,7 @@ import { createViolationError } from '../violation.js'
 import { areEqualValues, formatValueShort } from '../plain-values.js'
 import { fitToCollections } from '../reference/fit-state.js'
 import {
+  createDropMatcher,
   decodeJsonValue,
   decodeStoredValue,
   findCollection,
@@ -134,9 +135,9 @@ export class StateConverter {
    */
   async applyDeclaredLosses(old: StoredEntries): Promise<StoredEntries> {
     const entries = new Map<ByteKey, Buffer>()
+    const isDropped = createDropMatcher(this.#step.upgrade?.drops)
     for (const [key, { written, restored }] of await this.#convertEntries(old, 'up')) {
-      const isDropped = written.size === 0 && isDeclaredLoss(this.#step.upgrade?.drops ?? [], toDataName(key))
-      if (!isDropped) entries.set(...(restored ?? [key, old.get(key) as Buffer]))
+      if (written.size > 0 || !isDropped(key)) entries.set(...(restored ?? [key, old.get(key) as Buffer]))
     }
     return entries
   }

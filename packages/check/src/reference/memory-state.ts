@@ -1,3 +1,4 @@
+import { isDeclaredLoss } from '@instar/formats'
 import {
   type ByteKey,
   byteKeyToBuffer,
@@ -5,10 +6,12 @@ import {
   type CollectionTypes,
   type CollectionViews,
   createCollectionViews,
+  createNameMatcher,
   createUntypedStateView,
   decodeStoredValue as decodeTaggedValue,
   encodeStoredValue,
   formatKeyBytes,
+  LazyStateEntry,
   listIndexDefinitions,
   listRows,
   mergeLayerEntries,
@@ -229,6 +232,12 @@ export function toEntryKey(type: CollectionType, key: unknown): ByteKey {
 export function toDataName(key: ByteKey): string {
   const { names, rest } = splitSublevelKey(key)
   return names[0] ?? byteKeyToBuffer(rest.replace(/[:/].*/s, '')).toString()
+}
+
+/** Returns a function that says whether `drops` names an entry: by its sublevel or its prefix, or as a derived upgrade matches names. */
+export function createDropMatcher(drops: readonly string[] = []): (key: ByteKey) => boolean {
+  const matches = createNameMatcher(drops)
+  return key => isDeclaredLoss(drops, toDataName(key)) || matches(new LazyStateEntry(key, Buffer.of()))
 }
 
 /** Decodes a value as JSON, the default encoding. Returns the raw bytes if the class uses another encoding. */

@@ -1,7 +1,13 @@
 import { isDeclaredLoss } from '@instar/formats'
 import { encodeStoredValue, type ByteKey, type CollectionTypes } from '@instar/simulator-runtime/internal'
 import { isPlainObject } from '../arguments/nested-values.js'
-import { decodeStoredValue, formatEntryKey, toDataName, type StoredEntries } from '../reference/memory-state.js'
+import {
+  createDropMatcher,
+  decodeStoredValue,
+  formatEntryKey,
+  toDataName,
+  type StoredEntries
+} from '../reference/memory-state.js'
 
 /** The name in `drops` that stands for all data outside collections. */
 const untypedDataName = 'entries'
@@ -13,11 +19,12 @@ export function withoutDroppedData(
   drops: readonly string[]
 ): StoredEntries {
   const kept = new Map<ByteKey, Buffer>()
+  const isNamed = createDropMatcher(drops)
   for (const [key, bytes] of entries) {
     const name = toDataName(key)
     if (drops.includes(untypedDataName) && !types.has(name)) continue
     const below = drops.filter(each => each.startsWith(`${name}.`))
-    const isDropped = isDeclaredLoss(drops, name) || isDeclaredLoss(drops, formatEntryKey(key))
+    const isDropped = isNamed(key) || isDeclaredLoss(drops, formatEntryKey(key))
     if (isDropped || below.some(each => each.includes('='))) continue
     kept.set(key, below.length === 0 ? bytes : withoutFields(bytes, name, below))
   }

@@ -63,6 +63,10 @@ describe('the `map` of a twin', () => {
     expect(failure).toMatchObject({ text })
   })
 
+  it('may ignore the keys that `drops` names as a derived upgrade would', async () => {
+    expect((await judgeRelease(club, twin(onlyMembers, ['mail:*']))).fault?.remedy).toContain("drops: ['fees']")
+  })
+
   it('may ignore only the data that `drops` names', async () => {
     expect((await judgeRelease(club, twin(onlyMembers, ['fees']))).fault?.remedy).toContain("drops: ['mail']")
     expect(await judgeRelease(club, twin(onlyMembers, ['fees', 'mail']), {}, [], { histories: 2 })).toEqual({

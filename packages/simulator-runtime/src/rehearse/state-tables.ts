@@ -3,10 +3,11 @@
 
 import { isDeclaredLoss, nameSuggestsTemporaryData, toOneLine, type TableInventory } from '@instar/formats'
 import type { StateDatabase } from '../state/database.js'
-import { splitSublevelKey } from '../build/state-mapping.js'
+import { LazyStateEntry, splitSublevelKey } from '../build/state-mapping.js'
 import type { CollectionType, CollectionTypes } from '../collections/collection-type.js'
 import { toCollectionPrefix } from '../collections/indexes.js'
 import { decodeStoredValue } from '../collections/stored-value.js'
+import { createNameLookup } from '../definition/derive/data-names.js'
 import { inspectValidator } from '../definition/derive/shapes/inspect.js'
 import { listUnionOptions } from '../definition/derive/shapes/shape.js'
 import { isObjectWithFields } from '../definition/derive/values.js'
@@ -91,10 +92,16 @@ export function createTableNamer({ collections, declared }: CountedState): (entr
     if (nameSuggestsTemporaryData(name)) return undefined
     return declared.find(each => isDeclaredLoss([each], name)) ?? (isPrefix && name !== '' ? name : sharedTable)
   }
+  // Such a name can cover a part of a sublevel or of a prefix.
+  const parts = declared.filter(name => /[:/]/.test(name))
+  const findPart = createNameLookup(parts.map(name => ({ name })))
   // The keys of one table follow each other, so remember the last name.
   let last: { readonly prefix: ByteKey; readonly name: string | undefined } | undefined
   return ([key, value]) => {
     const { names, rest } = splitSublevelKey(stripKeySpacePrefix(key))
+    const isUntyped = parts.length > 0 && !collections.has(names[0] ?? '')
+    const part = isUntyped ? findPart(new LazyStateEntry(stripKeySpacePrefix(key), value)) : undefined
+    if (part !== undefined) return part.name
     const prefix = names[0] ?? /^[^:/]*(?=[:/])/.exec(rest)?.[0]
     // Even an object that was never used can have an entry such as `size: 0`.
     if (prefix === undefined) return blankValues.some(each => each.equals(value)) ? undefined : nameGroup(rest, false)

@@ -142,6 +142,15 @@ describe('the count of a transform by entries', () => {
     expect(await losses(numbered('draft-', 50), dropping(0), ['draft-*'])).toEqual(['draft-* 50 → 0'])
   })
 
+  it.each([
+    ['draft:*', 'draft:'],
+    ['teams/old', '!teams!!old!']
+  ])('accepts the loss that `drops` declares as %s in a derived transform', async (name, prefix) => {
+    const upgrade = defineUpgrade({ from, to: defineClass(to, Idle), changes: [], stored: {}, drops: [name] })
+    const stored = { ...numbered('!teams!!new!', 20), ...numbered(prefix, 50) }
+    expect(summarise(await count(stored, upgrade, [name]))).toEqual([`${name} 50 → 0`])
+  })
+
   it('finds no loss in a derived transform', async () => {
     const [Old, New] = [z.object({ n: z.number() }), z.object({ id: z.number() })]
     const changes = [change(Old, New, { renamed: { n: 'id' } })]

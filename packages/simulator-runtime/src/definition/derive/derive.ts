@@ -22,6 +22,7 @@ import {
   type DerivedCollectionOptions
 } from './collections.js'
 import { ConverterCompiler, type ConverterPair } from './converters.js'
+import { normaliseName, type EntryPlace } from './data-names.js'
 import { diffContractShapes, type ContractDiffLine, type DeclaredChanges } from './diff.js'
 import { compareTopLevelTypes, UnexplainedDifferencesError, type ContractTypeComparison } from './differences.js'
 import { listLinksRecursively, ShapeLinker, type OldAndNew, type ShapeLink } from './link.js'
@@ -48,13 +49,7 @@ import {
   mapValues,
   type ValidatorShape
 } from './shapes/shape.js'
-import {
-  createNameMatcher,
-  createStoredTypeLookup,
-  describeDataLostInRollback,
-  linkStoredTypes,
-  type StoredTypeLookup
-} from './stored.js'
+import { createUntypedDataRules, describeDataLostInRollback, linkStoredTypes, type StoredTypeLookup } from './stored.js'
 import { deriveEntriesTransform, deriveReverseTransform, findUncoveredName, type ConvertedClass } from './transform.js'
 
 export { listCollectionTypes, pairCollections, toCollectionContract } from './collections.js'
@@ -141,23 +136,25 @@ export function deriveUpgrade(
   const init = {
     classes,
     collections: new CollectionConverter(pairs, linker, options),
-    findStored: createStoredTypeLookup(roots, linker),
-    // An empty `stored` says that no entry has a changed type.
-    isUnchanged: createNameMatcher(options.stored !== undefined && roots.length === 0 ? ['*'] : unchanged),
-    isDropped: createNameMatcher(drops),
+    ...createUntypedDataRules(roots, linker, {
+      // An empty `stored` says that no entry has a changed type.
+      unchanged: options.stored !== undefined && roots.length === 0 ? ['*', ...unchanged] : unchanged,
+      drops
+    }),
     assertLookup: createLookupGuard(contracts.old, derived.derivation.methods)
   }
   const unpaired = (side: keyof typeof known) =>
     Object.keys(known[side]).filter(name => !pairs.some(each => each[side] === name))
   const isByHand = (name: string): boolean => Object.hasOwn(options.collections ?? {}, name)
+  const isAdopted = (entry: EntryPlace): boolean => init.findStored(entry) !== undefined || init.isUnchanged(entry)
   const loses = describeDataLostInRollback([...listCollectionTypes(pairs), ...roots], {
-    added: unpaired('new').filter(name => !isByHand(name) && !(name in stored) && !unchanged.includes(name)),
+    added: unpaired('new').filter(name => !isByHand(name) && !isAdopted({ sublevel: [name], key: '' })),
     byHand: unpaired('new').filter(isByHand),
     dropped: drops
   })
   const derivation = {
     ...derived.derivation,
-    stored: Object.keys(stored),
+    stored: Object.keys(stored).map(normaliseName),
     findStored: init.findStored,
     collections: pairs,
     compileStored: (link: ShapeLink) => init.collections.compile(link),

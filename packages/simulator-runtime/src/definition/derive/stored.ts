@@ -4,6 +4,7 @@ import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { StoredTypes } from '../change.js'
 import type { MappedEntry } from '../twin.js'
 import { ConverterCompiler, identityConverter, type ConverterPair } from './converters.js'
+import { createNameLookup, normaliseName, type EntryPlace } from './data-names.js'
 import type { TopLevelTypePair } from './differences.js'
 import {
   findObjectShapesConvertedByField,
@@ -35,8 +36,8 @@ interface StoredType extends ConverterPair {
   validate(side: 'old' | 'new', value: unknown): Promise<string | undefined>
 }
 
-/** Returns the type of an entry, or `undefined` if `stored` does not name the entry. */
-export type StoredTypeLookup = (entry: Pick<MappedEntry, 'sublevel' | 'key'>) => StoredType | undefined
+/** Returns the type of an entry, or `undefined` if its most specific name is not in `stored`. */
+export type StoredTypeLookup = (entry: EntryPlace) => StoredType | undefined
 
 /**
  * Pairs the old type of each entry in the `stored` option with its new type.
@@ -121,33 +122,40 @@ function resemblesChangedType(shape: ValidatorShape, link: ShapeLink): boolean {
   )
 }
 
-/** Compiles the converters of the stored types, and returns a function that looks up the type of an entry. */
-export function createStoredTypeLookup(roots: readonly TopLevelTypePair[], linker: ShapeLinker): StoredTypeLookup {
+/** The names in the options `unchanged` and `drops`. */
+type UntypedNames = Readonly<Record<'unchanged' | 'drops', readonly string[]>>
+
+/** Says what the options of an upgrade do with an entry outside collections. At most one of the three applies to an entry. */
+export interface UntypedDataRules {
+  readonly findStored: StoredTypeLookup
+  readonly isUnchanged: (entry: EntryPlace) => boolean
+  readonly isDropped: (entry: EntryPlace) => boolean
+}
+
+/** Compiles the converters of the stored types. The most specific name of all three options applies. Among equal names, the data stays. */
+export function createUntypedDataRules(
+  roots: readonly TopLevelTypePair[],
+  linker: ShapeLinker,
+  { unchanged, drops }: UntypedNames
+): UntypedDataRules {
   const converters = new ConverterCompiler(linker, 'stored')
-  const types = roots
-    .toSorted((a, b) => b.name.length - a.name.length)
-    .map(({ name, link }) => ({
-      name,
-      pattern: toNamePattern(name),
-      ...converters.compile(link),
-      fitToOldType: (value: unknown) => link.old.source && fitValue(link.old.source.validator, value),
-      findLoss: (original: unknown, restored: unknown) => findUndeclaredLoss(link, original, restored),
-      validate: async (side: 'old' | 'new', value: unknown) => validateAgainstShape(link[side], value)
-    }))
-  return entry => {
-    const path = toEntryPath(entry)
-    return types.find(each => each.pattern.test(path))
+  const types = roots.map(({ name, link }): StoredType => ({
+    name: normaliseName(name),
+    ...converters.compile(link),
+    fitToOldType: value => link.old.source && fitValue(link.old.source.validator, value),
+    findLoss: (original, restored) => findUndeclaredLoss(link, original, restored),
+    validate: async (side, value) => validateAgainstShape(link[side], value)
+  }))
+  const find = createNameLookup<{ name: string; option: keyof UntypedNames | 'stored'; type?: StoredType }>([
+    ...types.map(type => ({ name: type.name, option: 'stored' as const, type })),
+    ...unchanged.map(name => ({ name, option: 'unchanged' as const })),
+    ...drops.map(name => ({ name, option: 'drops' as const }))
+  ])
+  return {
+    findStored: entry => find(entry)?.type,
+    isUnchanged: entry => find(entry)?.option === 'unchanged',
+    isDropped: entry => find(entry)?.option === 'drops'
   }
-}
-
-/** Returns whether an entry has one of these names, which have the form of those in `stored`. */
-export function createNameMatcher(names: readonly string[]): (entry: MappedEntry) => boolean {
-  const patterns = names.map(toNamePattern)
-  return entry => patterns.some(pattern => pattern.test(toEntryPath(entry)))
-}
-
-function toNamePattern(name: string): RegExp {
-  return new RegExp(`^${name.replace(/\/$/, '').split('*').map(escapeRegExp).join('[^/]*')}(/|$)`)
 }
 
 /**
@@ -250,15 +258,6 @@ async function convertAndValidate(
 async function validateAgainstOldType(type: StoredType, entry: MappedEntry): Promise<string | undefined> {
   const value = tryOrUndefined(() => entry.value)
   return value === undefined ? 'it is not JSON' : type.validate('old', value)
-}
-
-/** Returns the names of an entry's sublevels and its key, joined by `/`. */
-export function toEntryPath({ sublevel, key }: Pick<MappedEntry, 'sublevel' | 'key'>): string {
-  return [...sublevel, key].join('/')
-}
-
-function escapeRegExp(text: string): string {
-  return text.replace(/[\\^$.+?()[\]{}|]/g, '\\$&')
 }
 
 function tryOrUndefined<T>(run: () => T): T | undefined {

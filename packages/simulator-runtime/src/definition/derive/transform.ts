@@ -7,19 +7,17 @@ import type { EntriesTransform } from '../entries.js'
 import type { ReverseEntries } from '../reverse.js'
 import type { MappedEntry, MappingReads, MappingWrites } from '../twin.js'
 import type { CollectionConverter } from './collections.js'
+import { toEntryPath } from './data-names.js'
 import type { OldAndNew } from './link.js'
 import type { QueryRunner } from './lookups.js'
-import { convertStoredEntry, revertStoredEntry, toEntryPath, type StoredTypeLookup } from './stored.js'
+import { convertStoredEntry, revertStoredEntry, type UntypedDataRules } from './stored.js'
 
 /** The parts of a class that a derived transform needs. The old class has none of them if the author has passed only its contract. */
 export type ConvertedClass = Partial<Pick<ClassDefinition, 'collections' | 'implementation'>>
 
-interface DerivedTransformInit {
+interface DerivedTransformInit extends UntypedDataRules {
   readonly classes: OldAndNew<ConvertedClass>
   readonly collections: CollectionConverter
-  readonly findStored: StoredTypeLookup
-  readonly isUnchanged: (entry: MappedEntry) => boolean
-  readonly isDropped: (entry: MappedEntry) => boolean
   /** @throws TypeError unless both versions have this query with the same types */
   readonly assertLookup: (method: string) => void
 }
