@@ -355,6 +355,8 @@ export interface CollectionCatalog {
    * is older. After a sweep, the list also has the first owners that the conversion has recorded.
    */
   readonly former?: Readonly<Record<string, string>>
+  /** The collections that a patch or an extension has begun empty. If a rollback leaves their entries behind, a derived upgrade keeps those. */
+  readonly created?: readonly string[]
   /** The version that was rolled back. Set until the entries have been fitted to the old version's collections. */
   readonly rolledBackFrom?: number
   /** The collections that are known to fit after that rollback. */

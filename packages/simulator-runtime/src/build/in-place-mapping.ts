@@ -28,6 +28,8 @@ interface InPlacePassInit {
   /** The key space of the rebuilt entries. */
   readonly built: string
   readonly newIndexes: IndexSpaces
+  /** The collections that a patch has created. Their entries need no name in the upgrade. */
+  readonly created: readonly string[]
   /** Present if a rehearsal has checked all entries, except those with these keys. */
   readonly unchecked?: ReadonlySet<ByteKey> | undefined
 }
@@ -72,7 +74,8 @@ export function createInPlaceMapping(whole: StateMapping, code: InPlaceCode, ini
   const checkUntyped = (source: ByteKey, value: Buffer): void => {
     const entry = new LazyStateEntry(stripKeySpacePrefix(source), value)
     const name = derivation.findUncoveredName?.(entry)
-    if (name !== undefined) throw createUncoveredDataError(entry, name)
+    if (name !== undefined && !init.created.includes(entry.sublevel[0] ?? ''))
+      throw createUncoveredDataError(entry, name)
   }
   return {
     ...rebuilding,

@@ -201,14 +201,21 @@ function replacePrefix(key: ByteKey, from: ByteKey, to: ByteKey): ByteKey | unde
 /**
  * Returns the mapping that converts the stored entries one by one for an upgrade. It reads two states: those of the old object and of the
  * future simulation object. It writes two states: those of the new object and of the past simulation object.
+ *
+ * A derived transform keeps the entries of the collections in `created` that none of its options names.
  */
 export async function createUpgradeStateMapping(
   db: StateDatabase,
-  code: Pick<UpgradeStepCode, 'initialize' | 'initializePast' | 'collections'> & { readonly entries: EntriesTransform },
+  code: Pick<UpgradeStepCode, 'initialize' | 'initializePast' | 'collections' | 'derived'> & {
+    readonly entries: EntriesTransform
+  },
   step: UpgradeStep,
   spaces: StateKeyPrefixes,
   made: { readonly object: string; readonly past: string },
-  oldCollections: readonly MountedCollection[]
+  {
+    oldCollections,
+    created
+  }: { readonly oldCollections: readonly MountedCollection[]; readonly created: readonly string[] }
 ): Promise<StateMapping> {
   const prefixes = {
     old: toKeySpacePrefix(spaces.object),
@@ -232,7 +239,11 @@ export async function createUpgradeStateMapping(
     initial,
     apply: (source, value, { old, made }) => {
       const transform = source.startsWith(prefixes.old) ? entries : futureEntries
-      return transform?.(new LazyStateEntry(stripKeySpacePrefix(source), value), {
+      const entry = new LazyStateEntry(stripKeySpacePrefix(source), value)
+      const isLeftOver =
+        created.includes(entry.sublevel[0] ?? '') && code.derived?.derivation.findUncoveredName?.(entry) !== undefined
+      if (isLeftOver && transform === entries) return made.write(prefixes.new + stripKeySpacePrefix(source), value)
+      return transform?.(entry, {
         oldState: new PrefixedStateView(old, prefixes.old),
         futureState: new PrefixedStateView(old, prefixes.future),
         newState: new PrefixedStateView(made, prefixes.new),

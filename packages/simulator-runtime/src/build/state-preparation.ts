@@ -8,6 +8,7 @@ import { createUpgradeStateMapping, type StateMapping } from './state-mapping.js
 import { BackgroundStateBuild, type BackgroundStateBuildInit } from './background-build.js'
 import {
   addIndexesToCatalog,
+  createdCollectionsOf,
   indexSpacesOf,
   listIndexDefinitions,
   mountCollections,
@@ -66,16 +67,21 @@ export function planStatePreparation(
     : nameMissingIndexes(listIndexDefinitions(collections.new), made.object, {}, random)
   const { object } = meta.spaces
   const old = mountCollections(collections.old, toKeySpacePrefix(object), indexSpacesOf(meta, object))
+  const created = createdCollectionsOf(meta)
   const prepared = { chainId: step.chainId, ...made }
   return {
     spaces: [made.object, made.past, `${made.object}.notes`, ...Object.values(indexes)],
     async createMapping(db) {
-      const whole = await createUpgradeStateMapping(db, { ...code, entries }, step, meta.spaces, made, old)
+      const whole = await createUpgradeStateMapping(db, { ...code, entries }, step, meta.spaces, made, {
+        oldCollections: old,
+        created
+      })
       return inPlace
         ? createInPlaceMapping(whole, inPlace, {
             state: object,
             built: made.object,
             newIndexes: indexes,
+            created,
             unchecked: written?.keys
           })
         : withIndexRows(whole, mountCollections(collections.new, toKeySpacePrefix(made.object), indexes))

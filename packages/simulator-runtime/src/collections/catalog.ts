@@ -25,6 +25,11 @@ export function indexSpacesOf(meta: StateMeta, space: string): IndexSpaces {
   return meta.collections?.[space]?.indexes ?? {}
 }
 
+/** Lists the collections that a patch has created in the object's state; see `../open/created-collections.ts`. */
+export function createdCollectionsOf({ collections, spaces }: StateMeta): readonly string[] {
+  return collections?.[spaces.object]?.created ?? []
+}
+
 /** Places collections in the state with this key prefix. */
 export function mountCollections(
   types: CollectionTypes,

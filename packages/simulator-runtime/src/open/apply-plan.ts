@@ -37,7 +37,7 @@ import {
   runTransform,
   type StateTransformTask
 } from './transform.js'
-import { mountCollections } from '../collections/catalog.js'
+import { createdCollectionsOf, mountCollections } from '../collections/catalog.js'
 import { createCollectionViews } from '../collections/collection-view.js'
 import { mountSourceCollections, prepareCollectionsForChange, reconcileCollections } from './reconcile-collections.js'
 import { createInPlaceMapping, type InPlaceMapping } from '../build/in-place-mapping.js'
@@ -151,9 +151,13 @@ async function changeStateInPlace(
   }
   const { state } = conversion
   const old = await mountSourceCollections(init, code.types.old, from, state)
-  const whole = await createUpgradeStateMapping(db, { ...stepCode, entries }, step, from.spaces, made, old)
+  const created = createdCollectionsOf(from)
+  const whole = await createUpgradeStateMapping(db, { ...stepCode, entries }, step, from.spaces, made, {
+    oldCollections: old,
+    created
+  })
   const unchecked = init.isRehearsed === true ? new Set<string>() : undefined
-  const mapping = createInPlaceMapping(whole, code, { state, built: made.object, newIndexes, unchecked })
+  const mapping = createInPlaceMapping(whole, code, { state, built: made.object, newIndexes, created, unchecked })
   const run = await runTransform(init, step.to, name, createEntryByEntryTransform(mapping))
   const facts = { layout: code.layout, checked: mapping.checked, oldDb: db.fork() }
   await db.mount(conversion, code)
@@ -194,7 +198,14 @@ async function runUpgradeTransforms(
       init,
       step.to,
       name,
-      await createUpgradeWork(init, step, code, { ...from, spaces: { ...from.spaces, object } }, next)
+      await createUpgradeWork(
+        init,
+        step,
+        code,
+        { ...from, spaces: { ...from.spaces, object } },
+        next,
+        createdCollectionsOf(from)
+      )
     )
     await init.onTransformed?.({ old: object, made: next, collections: code.collections, derived: code.derived, run })
     object = next.object
@@ -206,7 +217,8 @@ async function createUpgradeWork(
   step: UpgradeStep,
   stepCode: UpgradeStepCode,
   from: StateMeta,
-  made: NewKeySpaces
+  made: NewKeySpaces,
+  created: readonly string[]
 ): Promise<StateTransformTask> {
   const [{ db }, { spaces }, { map, entries, transform, initialize }] = [init, from, stepCode]
   const collections = {
@@ -224,7 +236,10 @@ async function createUpgradeWork(
   }
   if (entries !== undefined)
     return createEntryByEntryTransform(
-      await createUpgradeStateMapping(db, { ...stepCode, entries }, step, spaces, made, collections.old)
+      await createUpgradeStateMapping(db, { ...stepCode, entries }, step, spaces, made, {
+        oldCollections: collections.old,
+        created
+      })
     )
   return async ({ old, built, signal }) =>
     transform?.({

@@ -44,6 +44,7 @@ import { byteKeyToBuffer, type ByteKey } from '../state/write-layer.js'
 import { deleteSubscriptionHistoryIds } from '../watch/history-ids.js'
 import type { InPlaceChange, StateVersionChange } from '../record/changes.js'
 import { writeMetaRecord, type HostDatabaseContext } from '../record/meta-record.js'
+import { listCreatedCollections } from './created-collections.js'
 import { runTransform } from './transform.js'
 
 export interface CollectionsInit extends HostDatabaseContext, Pick<HostRuntimeInit, 'onProgress'> {
@@ -70,11 +71,25 @@ interface Duplicate {
 type Duplicates = readonly [Duplicate, ...Duplicate[]]
 
 /**
- * Prepares the collections of the version that the plan serves. Returns the catalogs that the change must record. An earlier step of the
- * same switch only passes the former unique indexes on.
+ * Prepares the collections of the version that the plan serves. Returns the catalogs that the change must record.
  * @throws InstarError TransformFailed, which names two entries that violate a unique index
  */
 export async function prepareCollectionsForChange(
+  init: CollectionsInit,
+  change: StateVersionChange
+): Promise<Pick<StateMeta, 'collections'>> {
+  const { from, to, made } = change
+  const [space, meta] = [to.spaces.object, { ...to, ...(await prepareIndexes(init, change)) }]
+  // A kept copy, and the state of a twin, have their own catalog.
+  if (init.plan.rollBack !== undefined && made === undefined && space !== from.spaces.object) return pickCatalogs(meta)
+  const types = to.current === init.plan.object.version ? init.code.object.collections : new Map()
+  const created = await listCreatedCollections(init, change, types)
+  const isSame = isSameJson(created, meta.collections?.[space]?.created ?? [])
+  return pickCatalogs(isSame ? meta : updateCatalog(meta, space, { created }))
+}
+
+/** Builds the missing indexes, or marks the state of a rollback. An earlier step of the same switch only passes the former indexes on. */
+async function prepareIndexes(
   init: CollectionsInit,
   change: StateVersionChange
 ): Promise<Pick<StateMeta, 'collections'>> {
@@ -166,8 +181,9 @@ export async function reconcileCollections(init: CollectionsInit, stored: Stored
   let current = stored
   for (const [space, { collections: types }] of served) {
     if (types.size === 0) {
-      const { former = {} } = known[space] ?? {}
-      if (Object.keys(former).length > 0) collections[space] = { indexes: {}, former }
+      const { former = {}, created = [] } = known[space] ?? {}
+      if (Object.keys(former).length + created.length > 0)
+        collections[space] = { indexes: {}, former, ...pickCreated(created) }
       continue
     }
     const repair = new StateRepair(init, current, space)
@@ -212,7 +228,7 @@ class StateRepair {
 
   /** Returns the state's new catalog. */
   async run(types: CollectionTypes): Promise<CollectionCatalog> {
-    const { indexes: existing, types: written, former, rolledBackFrom, fitting = [] } = this.#catalog
+    const { indexes: existing, types: written, former, created = [], rolledBackFrom, fitting = [] } = this.#catalog
     const [definitions, prefix] = [listIndexDefinitions(types), toKeySpacePrefix(this.#space)]
     const fingerprints = computeFingerprints(types)
     for (const collection of rolledBackFrom === undefined ? [] : mountCollections(types, prefix, existing)) {
@@ -226,7 +242,7 @@ class StateRepair {
       await buildIndexes(this.#accesses, collection, added, duplicates => this.#resolve(duplicates))
     const indexes = Object.fromEntries(definitions.map(computeIndexId).map(id => [id, all[id] as string]))
     const keepsFormer = rolledBackFrom === undefined && Object.keys(former ?? {}).length > 0
-    return { indexes, types: fingerprints, ...(keepsFormer && omitUndefined({ former })) }
+    return { indexes, types: fingerprints, ...(keepsFormer && omitUndefined({ former })), ...pickCreated(created) }
   }
 
   async #fitEntries(collection: MountedCollection): Promise<void> {
@@ -349,6 +365,10 @@ async function forEachEntry(
     if (built.isFull) await built.flush()
   }
   await built.flush()
+}
+
+function pickCreated(created: readonly string[]): Pick<CollectionCatalog, 'created'> {
+  return created.length === 0 ? {} : { created }
 }
 
 function pickCatalogs({ collections }: StateMeta): Pick<StateMeta, 'collections'> {

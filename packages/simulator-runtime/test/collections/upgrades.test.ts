@@ -12,10 +12,12 @@ import {
   Failed,
   opaque,
   query,
-  type ObjectContext
+  type ObjectContext,
+  type StateView
 } from '../../src/index.js'
 import { openStateDatabase } from '../../src/state/database.js'
 import { readMetaRecord } from '../../src/state/meta.js'
+import type { TestObjectInit } from '../../src/testing/index.js'
 import { defineStore, startStore } from '../fixtures/collections.js'
 
 const text = z.string()
@@ -332,6 +334,26 @@ describe('a derived upgrade', () => {
   })
 
   it.each([
+    [{ drops: ['byTitle'], unchanged: ['*'] }, ['!jobs!1', '!jobs!old/1', 'tmp:1']],
+    [{ drops: ['byTitle', 'tmp:*'], stored: {} }, ['!jobs!1', '!jobs!old/1']],
+    [{ drops: ['jobs/old'], stored: { '*': text } }, ['!byTitle!1', '!jobs!1', 'tmp:1']],
+    [{ drops: ['jobs', 'byTitle'], unchanged: ['jobs/old', 'byTitle', '*'] }, ['!byTitle!1', '!jobs!old/1', 'tmp:1']]
+  ])('gives each entry to the most specific name in %j', async (options, kept) => {
+    const { object, read, write } = await start(options)
+    for (const key of ['!byTitle!1', '!jobs!1', '!jobs!old/1', 'tmp:1'])
+      await write(from, (_, state) => state.put(key, ''))
+    await object.upgrade()
+    expect(await read(to, (_, state) => state.keys().all())).toEqual(kept)
+  })
+
+  it('leaves data unchanged whose name is more specific than one in `stored`', async () => {
+    const { object, read, write } = await start({ stored: { '*': OldId }, unchanged: ['count'] })
+    for (const key of ['count', 'last']) await write(from, (_, state) => state.put(key, 1))
+    await object.upgrade()
+    expect(await read(to, (_, state) => state.getMany(['count', 'last']))).toEqual([1, 'n1'])
+  })
+
+  it.each([
     ['collections.notes(key) was number and is string', { changes: [note] }],
     ['collections.notes.title is gone', { changes: [id] }],
     ['collections.users is gone', { to: defineStore({ notes: to.collections!.notes }) }],
@@ -388,6 +410,80 @@ describe('a derived upgrade', () => {
     await object.rollBack(1, 'transform')
     expect(await read(old, ({ sites }) => sites.iterator().all())).toEqual([['a', { name: 'A', shareId: 's1' }]])
     expect(await readAside()).toHaveProperty(['!shares!s2'], { site: 'a' })
+  })
+})
+
+describe('the new collection of a patch that was rolled back', () => {
+  const Renamed = z.object({ mail: text })
+  const changes = [change(User, Renamed, { renamed: { email: 'mail' } })]
+  const tags = collection(z.int(), z.object({ label: text }), { indexes: { byLabel: ['label'] } })
+  const tagged = defineStore({ ...plain.collections!, tags })
+
+  /** Rolls the patch back, and then replaces it with other versions, as a repair does. */
+  async function start(later: Array<TestObjectInit['versions'][number]>, before?: (state: StateView) => Promise<void>) {
+    let directory = ''
+    const openState = (path: string) => openStateDatabase((directory = path))
+    const { object, write } = await startStore([plain, tagged], { openState })
+    await write(plain, (_, state) => before?.(state))
+    await object.upgrade()
+    await write(tagged, each => each.tags.put(7, { label: 'urgent' }))
+    await object.restart()
+    await object.rollBack(1)
+    await object.restart()
+    await object.close()
+    return startStore([plain, ...later], {}, directory)
+  }
+
+  describe.each([
+    ['in place', {}],
+    ['into a whole new state', { collections: { users: { renamed: 'people' } } }]
+  ])('if the upgrade converts %s', (_, options) => {
+    const people = { ['collections' in options ? 'people' : 'users']: collection(text, Renamed) }
+    const [without, withTags] = [defineStore(people), defineStore({ ...people, tags })]
+
+    it.each([
+      ['that upgrade', [defineUpgrade({ from: plain, to: withTags, changes, ...options } as never)]],
+      [
+        'a later one',
+        [
+          defineUpgrade({ from: plain, to: without, changes, ...options } as never),
+          defineUpgrade({ from: without, to: without, changes: [] }),
+          withTags
+        ]
+      ]
+    ])('stops no derived upgrade, and has its entries again when %s declares it', async (_which, later) => {
+      const { object, read } = await start(later)
+      for (const version of later.keys()) {
+        await (await object.rehearse(version + 2)).run()
+        await object.upgrade()
+        await object.commit()
+        await object.sweep()
+      }
+      expect(await read(tagged, each => each.tags.index('byLabel').iterator().all())).toEqual([
+        [7, { label: 'urgent' }]
+      ])
+    })
+  })
+
+  const users = collection(text, Renamed)
+
+  it('is validated by the rehearsal of an upgrade that gives it another type', async () => {
+    const to = defineStore({ users, tags: collection(z.int(), z.int()) })
+    const { object } = await start([defineUpgrade({ from: plain, to, changes })])
+    await expect((await object.rehearse(2)).run()).rejects.toThrow('tags/7')
+  })
+
+  it('is deleted by `drops`', async () => {
+    const to = defineStore({ users })
+    const { object, read } = await start([defineUpgrade({ from: plain, to, changes, drops: ['tags'] })])
+    await object.upgrade()
+    expect(await read(to, (_, state) => state.keys().all())).toEqual([])
+  })
+
+  it('still needs a name in the upgrade if the old class has stored data there', async () => {
+    const upgrade = defineUpgrade({ from: plain, to: defineStore({ users }), changes })
+    const { object } = await start([upgrade], state => state.sublevel('tags').put('own', { label: 'own' }))
+    await expect(object.upgrade()).rejects.toThrow("unchanged: ['tags']")
   })
 })
 
