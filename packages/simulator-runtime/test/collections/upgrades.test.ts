@@ -442,11 +442,11 @@ describe('the new collection of a patch that was rolled back', () => {
     const [without, withTags] = [defineStore(people), defineStore({ ...people, tags })]
 
     it.each([
-      ['that upgrade', [defineUpgrade({ from: plain, to: withTags, changes, ...options } as never)]],
+      ['that upgrade', [defineUpgrade({ from: plain, to: withTags, changes, ...options })]],
       [
         'a later one',
         [
-          defineUpgrade({ from: plain, to: without, changes, ...options } as never),
+          defineUpgrade({ from: plain, to: without, changes, ...options }),
           defineUpgrade({ from: without, to: without, changes: [] }),
           withTags
         ]
