@@ -116,6 +116,15 @@ export class IdempotencyKeyStore {
     if (this.#refreshHistory() !== this.#savedHistory && !this.#db.hasFailed) await this.#write([], true)
   }
 
+  /** Treats all responses so far as rolled back, because the state may lose their effects unobserved. Later responses are not affected. */
+  async distrustResponses(): Promise<void> {
+    // No version has run since the last call, so no response is new.
+    if (this.#history.running === 0) return
+    // A rollback to version 0 undoes the responses of every version.
+    this.#history = { running: 0, backs: [...this.#history.backs, 0] }
+    await this.#write([], true)
+  }
+
   /** Whether the version that gave this response was later rolled back. If so, the request's effects may be lost. */
   hasRolledBack({ version, backs }: NonNullable<IdempotencyKeyRecord['outcome']>): boolean {
     return this.#refreshHistory()

@@ -119,7 +119,7 @@ export class IdempotencyHandler {
       const why =
         outcome === undefined
           ? 'it was interrupted, or its response was too large to store'
-          : 'this peer has since rolled back to an earlier version, which may have undone it'
+          : 'a rollback or a restore at this peer may have undone it since'
       const message = `The request with this Idempotency-Key was sent before, but ${why}. Read the data to see whether it took effect.`
       throw new CallError('AnswerTooOld', { message, executed: 'unknown' })
     }

@@ -1,4 +1,4 @@
-import { CallError, endpointsOf, instarVersion, mainEndpointName } from '@instar/formats'
+import { CallError, endpointsOf, instarVersion, mainEndpointName, messageOf } from '@instar/formats'
 import { EndpointListeners, TcpListener, type TcpListenerInit } from '@instar/gateway'
 import type { TcpSettings } from '@instar/gateway/control'
 import { copyPeerForBackup } from '../backup/copy-peer.js'
@@ -8,6 +8,7 @@ import { MetricsServer } from '../operator/metrics/metrics-server.js'
 import { buildSharedFailureOutput } from '../operator/status/shared-output.js'
 import { StatusReporter } from '../operator/status/status-reporter.js'
 import { wallMs } from '../clock.js'
+import { distrustStoredResponses } from '../storage/stored-responses.js'
 import type { PeerFoundation } from './foundation.js'
 import { createMemberConnectionGate } from './member-parts.js'
 import type { NetworkComponents } from './network-parts.js'
@@ -130,6 +131,11 @@ function createListeners(parts: PeerFoundation & NetworkComponents & ServiceComp
   return {
     endpoints,
     tcpListener: config.tcp && createTcp(config.tcp),
-    startHttp: async () => config.http && (await loadHttp()).startHttpListener(config.http, httpParts)
+    async startHttp() {
+      if (config.http !== undefined) return (await loadHttp()).startHttpListener(config.http, httpParts)
+      // Without a listener, the store of Idempotency-Keys misses the rollbacks of this run.
+      await distrustStoredResponses(parts.directory.paths).catch((thrown: unknown) => parts.log.warn(messageOf(thrown)))
+      return undefined
+    }
   }
 }

@@ -27,6 +27,7 @@ import { toJournalEntries, toJournalRecord } from '../engine/engine.js'
 import { readGenesisSeed } from '../storage/genesis-seed.js'
 import { assertDriverPresent, type DriverOptions, loadServiceFiles } from '../plugins.js'
 import { Journal } from '../storage/journal.js'
+import { distrustStoredResponses } from '../storage/stored-responses.js'
 import { toCoreConfig } from './core-config.js'
 import { openLog } from '../operator/control/log.js'
 import { resolvePeerConfig } from '../operator/settings/options.js'
@@ -95,6 +96,8 @@ export async function restorePeer(
         ...coverage
       }
       if (confirm === undefined || !(await confirm(offer))) return { offer, done: false }
+      // The restored version can be as high as the running one, so the HTTP listener would not take the restore for a rollback.
+      await distrustStoredResponses(directory.paths)
       const { chainId } = chosen
       const intent: JournalEntry = { type: 'restore', version: chosen.version, chainId, atMs: now() }
       await journal.append([...entries, intent].map(toJournalRecord))
