@@ -25,6 +25,19 @@ export const defaultHostLimits = {
   keptAnswerBytesMax: 4096,
   /** The maximum number of queued commands. Further commands get `Busy`. */
   commandsWaitingMax: 10_000,
+  /** The largest key that a command can store, in a collection or in `ctx.state`. A larger one gets `Failed`. */
+  stateKeyBytesMax: 16 * 1024,
+  /** The largest encoded value that a command can store. Larger entries that are already stored stay readable and deletable. */
+  stateValueBytesMax: 16 * 1024 * 1024,
+  /** The maximum number and total size of the rows that one entry has in all indexes. Each item of an indexed list counts as a row. */
+  indexRowsMax: 100_000,
+  indexRowBytesMax: 16 * 1024 * 1024,
+  /**
+   * How many entries and index rows one command can write or delete, and the total size of their keys and new values. A command that
+   * writes more gets `Failed` and changes nothing, even if it catches the error.
+   */
+  commandWritesMax: 1_000_000,
+  commandWriteBytesMax: 128 * 1024 * 1024,
   /** The maximum number of concurrent queries. Further queries get `Busy`. */
   queriesMax: 10_000,
   /** The memory limit for tracking the keys that watched queries have read. A query whose keys do not fit runs again after every write. */

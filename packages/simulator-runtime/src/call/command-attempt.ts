@@ -55,7 +55,7 @@ export class CommandAttempt {
   constructor(init: RequestExecutionInit, earlierFailures: readonly SimulationFailure[]) {
     this.#init = init
     this.#earlierFailures = earlierFailures
-    this.#access = new CommandStateAccess(init.serving.store)
+    this.#access = new CommandStateAccess(init.serving.store, init.scope.writeLimits)
     this.#scope = new CallScope(init.scope, { kind: 'command', access: this.#access, outbox: init.serving.outbox })
   }
 
@@ -83,11 +83,13 @@ export class CommandAttempt {
         undefined,
         encode
       )
+      if (this.#access.refusal !== undefined) throw this.#access.refusal
       if (scope.redirected !== undefined) throw scope.redirected
       this.#assertComplete(facade)
       return scope.attachResponseHead(result ?? (await encode(value)))
     } catch (thrown) {
       const blamed = facade ?? this.#init.facade
+      if (this.#access.refusal !== undefined) return this.#toError(this.#access.refusal, blamed)
       if (scope.hasRedirectedDuringClear)
         return createOutOfContractError(blamed, requested.name, 'it redirected during a clear: await the clear first')
       return scope.redirected?.toResult() ?? this.#toError(thrown, blamed)

@@ -67,7 +67,8 @@ export class RequestEnvironment {
       configs,
       program,
       deadlines,
-      simulationMsMax: this.limits.simulationMsMax
+      simulationMsMax: this.limits.simulationMsMax,
+      writeLimits: this.limits
     }
   }
 }

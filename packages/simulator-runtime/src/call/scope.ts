@@ -14,6 +14,7 @@ import type {
   ReadOnlyStateAccess,
   ShadowMethodStateAccess
 } from '../state/request-access.js'
+import type { WriteLimits } from '../state/write-limits.js'
 import { StagedTimers } from '../timers/staged-timers.js'
 import { FacadeContext, type RequestScope, type RequestTimeAndSeed } from './context.js'
 import type { DeadlineScheduler } from '../deadlines.js'
@@ -41,6 +42,7 @@ export interface CallScopeInit extends ExternalCallManagerInit, Pick<RequestScop
   readonly program: ProgramClient
   readonly deadlines: DeadlineScheduler
   readonly simulationMsMax: number
+  readonly writeLimits: WriteLimits
 }
 
 /**

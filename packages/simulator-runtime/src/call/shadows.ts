@@ -124,10 +124,8 @@ async function runShadowMethod(
   const { facade, blamed } = listener
   const name = `$${call.method.name}`
   const run = listener.shadows.get(call.method.name)
-  const own = scope.createChildScope('shadow', new ShadowMethodStateAccess(call.access), {
-    listener,
-    draws: call.draws
-  })
+  const access = new ShadowMethodStateAccess(call.access)
+  const own = scope.createChildScope('shadow', access, { listener, draws: call.draws })
   const command = new ShadowedCommand(scope, call)
   const mark = call.access.mark()
   let failure: SimulationFailure
@@ -138,6 +136,7 @@ async function runShadowMethod(
       facade,
       given instanceof Promise ? await scope.withTimeLimit(given, blamed) : given
     )
+    if (access.refusal !== undefined) throw access.refusal
     if (own.redirected !== undefined) throw own.redirected
     if (own.underWay || command.underWay) {
       throw new TypeError('it returned while an operation that it had started was still running')
@@ -147,9 +146,11 @@ async function runShadowMethod(
     // A twin that repeats a command ends at the same redirect, and then cannot return its calls. But if only the twin turns the caller
     // away, its state misses the command's writes.
     const isTurnedAway = call.location === undefined && call.access.mark() === mark && mark > call.mark
-    if (own.redirected !== undefined && !isTurnedAway) return 'opaque'
+    // Free the room that a shadow method has filled, because the other versions still have to write.
+    if (access.refusal !== undefined) call.access.rollBack(mark, [])
+    else if (own.redirected !== undefined && !isTurnedAway) return 'opaque'
     const cause = own.redirected && new TypeError('it has redirected, and has not mirrored the writes of the command')
-    failure = createSimulationFailure(blamed, name, cause ?? error)
+    failure = createSimulationFailure(blamed, name, access.refusal ?? cause ?? error)
   } finally {
     own.end(shadowEndedReason)
     command.end()

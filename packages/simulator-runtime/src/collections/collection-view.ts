@@ -8,9 +8,11 @@ import type { EntryChunkIterator, StateAccess } from '../state/access.js'
 import { iterateEntryChunks } from '../state/merged-entries.js'
 import { PrefixedStateView, ViewIterator } from '../state/view.js'
 import { WriteLayer, type ByteKey, type ByteKeyRange } from '../state/write-layer.js'
+import { assertEntryWithinLimits, assertRowsWithinLimits } from '../state/write-limits.js'
 import type { MountedCollection } from './catalog.js'
+import { hasAmbiguousFields, isAmbiguousInRows, measureRows } from './indexed-values.js'
 import { isExclusive, listRows, toRowKey, type MountedIndex } from './indexes.js'
-import { encodeParts, formatKeyBytes, highestByte } from './ordered-key.js'
+import { encodeParts, formatKeyBytes, highestByte, toOpenString } from './ordered-key.js'
 import { UntypedStateAccess } from './untyped-access.js'
 import { planEntryWrites } from './write-entry.js'
 
@@ -70,6 +72,13 @@ abstract class RangeReader implements CollectionRanges<unknown, unknown, unknown
   /** Returns the entries of a range, with their full database keys. */
   protected abstract scan(range: Range, limit: number): EntryChunkIterator
 
+  /** @param isBeginning whether a string stands for all keys that begin with it */
+  protected encodeKeyBound(key: unknown, isBeginning: boolean): ByteKey {
+    const { type } = this.collection
+    const bytes = type.encodeKey(key)
+    return isBeginning && typeof key === 'string' && !type.hasTextKeys ? toOpenString(bytes) : bytes
+  }
+
   #iterate<T>(range: Range, convert: (key: ByteKey, bytes: Buffer) => T): StateIterator<T> {
     const [limit, { length }] = [limitOf(range), this.collection.prefix]
     return new ViewIterator(this.scan(range, limit), limit, (key, bytes) => convert(key.slice(length), bytes))
@@ -100,7 +109,10 @@ class CollectionView extends RangeReader implements Collection<unknown, unknown,
 
   async put(key: unknown, value: unknown): Promise<void> {
     const bytes = this.#encode(key, value)
-    if (bytes !== undefined) return this.#write(this.collection.type.encodeKey(key), bytes)
+    if (bytes === undefined) return
+    const keyBytes = this.collection.type.encodeKey(key)
+    this.#assertWithinLimits(keyBytes, value, bytes)
+    return this.#write(keyBytes, bytes)
   }
 
   async del(key: unknown): Promise<void> {
@@ -115,6 +127,7 @@ class CollectionView extends RangeReader implements Collection<unknown, unknown,
       const bytes = operation.type === 'put' ? this.#encode(operation.key, operation.value) : null
       if (bytes === undefined) continue
       const key = this.collection.type.encodeKey(operation.key)
+      if (operation.type === 'put' && bytes !== null) this.#assertWithinLimits(key, operation.value, bytes)
       for (const write of planEntryWrites({ read }, this.collection, key, bytes)) planned.entries.set(...write)
     }
     return this.#apply(planned.entries)
@@ -127,7 +140,8 @@ class CollectionView extends RangeReader implements Collection<unknown, unknown,
       for await (const part of iterateEntryChunks(this.scan(range, limitOf(range))))
         for (const [key] of part) {
           if (left-- === 0) return
-          await this.#write(key.slice(this.collection.prefix.length), null)
+          const written = this.#write(key.slice(this.collection.prefix.length), null)
+          if (written !== undefined) await written
         }
     } finally {
       this.access.end()
@@ -158,8 +172,11 @@ class CollectionView extends RangeReader implements Collection<unknown, unknown,
   }
 
   protected scan(range: Range, limit: number): EntryChunkIterator {
-    const { prefix, type } = this.collection
-    const bounds = toByteRange(prefix, range, bound => [prefix + type.encodeKey(bound), Array.isArray(bound)])
+    const { prefix } = this.collection
+    const bounds = toByteRange(prefix, range, (bound, isBeginning) => [
+      prefix + this.encodeKeyBound(bound, isBeginning),
+      Array.isArray(bound)
+    ])
     return this.access.entries(bounds, range.reverse === true, limit)
   }
 
@@ -181,6 +198,16 @@ class CollectionView extends RangeReader implements Collection<unknown, unknown,
     }
   }
 
+  #assertWithinLimits(key: ByteKey, value: unknown, bytes: Buffer): void {
+    const { limits } = this.access
+    if (limits === undefined) return
+    const { type, indexes } = this.collection
+    assertEntryWithinLimits(limits, type.name, key.length, bytes)
+    if (indexes.length === 0) return
+    const size = measureRows(indexes, key.length, value)
+    assertRowsWithinLimits(limits, type.name, size.rows, size.bytes)
+  }
+
   #write(key: ByteKey, bytes: Buffer | null): void | Promise<void> {
     const { access, collection } = this
     if (collection.indexes.length === 0) return access.write(collection.prefix + key, bytes)
@@ -191,7 +218,7 @@ class CollectionView extends RangeReader implements Collection<unknown, unknown,
     // Only the access of a transform returns a promise, whenever its buffer is full.
     const flushes: Array<Promise<void>> = []
     for (const [key, bytes] of writes) {
-      const flush = this.access.write(key, bytes)
+      const flush = this.access.write(key, bytes, bytes === null && !key.startsWith(this.collection.prefix))
       if (flush !== undefined) flushes.push(flush)
     }
     return flushes.length === 0 ? undefined : Promise.all(flushes).then(() => undefined)
@@ -232,12 +259,13 @@ class IndexView extends RangeReader implements CollectionIndex<unknown, unknown,
   }
 
   protected scan(range: Range): EntryChunkIterator {
-    const bounds = toByteRange(this.#index.prefix, range, bound => this.#encodeBound(bound))
+    const bounds = toByteRange(this.#index.prefix, range, (bound, isBeginning) => this.#encodeBound(bound, isBeginning))
+    const fields = (range.prefix ?? []) as Fields
     const rows = this.access.entries(bounds, range.reverse === true, -1)
     return {
       next: async count => {
         for (let part = await rows.next(count); part.length > 0; part = await rows.next(count)) {
-          const entries = part.map(([row, key]) => this.#resolve(row, key)).filter(each => each !== undefined)
+          const entries = part.map(([row, key]) => this.#resolve(row, key, fields)).filter(each => each !== undefined)
           if (entries.length > 0) return entries
         }
         return []
@@ -252,26 +280,35 @@ class IndexView extends RangeReader implements CollectionIndex<unknown, unknown,
     if (isExclusive(index, fields)) {
       const row = toRowKey(index, fields, '')
       const key = this.access.read(row)
-      return key && this.#resolve(row, key)
+      return key && this.#resolve(row, key, fields)
     }
+    // As in SQL, an absent or null field equals nothing. Many entries can lack a unique field, so none of them is its owner.
+    if (index.isUnique) return undefined
     for await (const [first] of iterateEntryChunks(this.scan({ prefix: fields }), 1)) return first
     return undefined
   }
 
-  /** Returns the entry of a row. The command may have changed that entry since the scan began, so the row must still match it. */
-  #resolve(row: ByteKey, keyBytes: Buffer): Entry | undefined {
+  /**
+   * Returns the entry of a row. The command may have changed that entry since the scan began, so the row must still match it.
+   * @param fields the first fields, which the entry must have exactly
+   */
+  #resolve(row: ByteKey, keyBytes: Buffer, fields: Fields): Entry | undefined {
     const key = keyBytes.toString('latin1')
     const bytes = this.access.read(this.collection.prefix + key)
     const matches = listRows([this.#index], key, bytes).some(each => each.row === row)
-    return bytes !== undefined && matches ? [this.collection.prefix + key, bytes] : undefined
+    if (bytes === undefined || !matches) return undefined
+    const isExact =
+      !fields.some(isAmbiguousInRows) ||
+      hasAmbiguousFields(this.#index, fields, this.collection.type.decodeValue(bytes))
+    return isExact ? [this.collection.prefix + key, bytes] : undefined
   }
 
-  #encodeBound(bound: unknown): EncodedBound {
+  #encodeBound(bound: unknown, isBeginning: boolean): EncodedBound {
     const index = this.#index
     const { length } = index.fields
     if (!Array.isArray(bound) || bound.length > length + 1) throw this.#createBoundError()
     if (bound.length <= length) return [index.prefix + encodeParts(bound), true]
-    return [toRowKey(index, bound.slice(0, length), this.collection.type.encodeKey(bound[length])), false]
+    return [toRowKey(index, bound.slice(0, length), this.encodeKeyBound(bound[length], isBeginning)), false]
   }
 
   #createBoundError(): TypeError {
@@ -285,20 +322,20 @@ class IndexView extends RangeReader implements CollectionIndex<unknown, unknown,
 type EncodedBound = readonly [bytes: ByteKey, isPrefix: boolean]
 
 /** Returns the keys that meet all conditions of a range. */
-function toByteRange(base: ByteKey, range: Range, encode: (bound: unknown) => EncodedBound): ByteKeyRange {
-  const first = (bound: unknown): ByteKey => encode(bound)[0]
+function toByteRange(
+  base: ByteKey,
+  range: Range,
+  encode: (bound: unknown, isBeginning: boolean) => EncodedBound
+): ByteKeyRange {
+  const first = (bound: unknown): ByteKey => encode(bound, false)[0]
   const after = (bound: unknown): ByteKey => {
-    const [bytes, isPrefix] = encode(bound)
+    const [bytes, isPrefix] = encode(bound, false)
     return bytes + (isPrefix ? highestByte : '\0')
   }
   const { prefix, gt, gte, lt, lte } = range
-  const lowers = [base, ...[prefix, gte].filter(isGiven).map(first), ...[gt].filter(isGiven).map(after)]
-  const uppers = [
-    base + highestByte,
-    ...[prefix].filter(isGiven).map(bound => first(bound) + highestByte),
-    ...[lt].filter(isGiven).map(first),
-    ...[lte].filter(isGiven).map(after)
-  ]
+  const beginning = isGiven(prefix) ? encode(prefix, true)[0] : base
+  const lowers = [beginning, ...[gte].filter(isGiven).map(first), ...[gt].filter(isGiven).map(after)]
+  const uppers = [beginning + highestByte, ...[lt].filter(isGiven).map(first), ...[lte].filter(isGiven).map(after)]
   const [lower = base, upper = base] = [lowers.sort().at(-1), uppers.sort()[0]]
   return { lower, lowerInside: true, upper: upper < lower ? lower : upper, upperInside: false }
 }

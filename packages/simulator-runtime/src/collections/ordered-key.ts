@@ -32,9 +32,17 @@ export function decodeText(bytes: ByteKey): string {
   return ascii.test(bytes) ? bytes : Buffer.from(bytes, 'latin1').toString()
 }
 
-/** Encodes a key that is one value or a tuple. @throws TypeError if a part cannot be sorted */
+/** Encodes a key that is one value or a tuple. @throws TypeError if a part cannot be sorted, or if UTF-8 would change it */
 export function encodeOrderedKey(key: unknown): ByteKey {
-  return Array.isArray(key) ? tupleMark + encodeParts(key) : scalarMark + encodePart(key)
+  if (!Array.isArray(key)) return scalarMark + encodeKeyPart(key)
+  let bytes = tupleMark
+  for (const part of key) bytes += encodeKeyPart(part)
+  return bytes
+}
+
+/** Returns the bytes with which all keys begin that continue a string. `bytes` is that string as an ordered key. */
+export function toOpenString(bytes: ByteKey): ByteKey {
+  return bytes.slice(0, -1)
 }
 
 /** Reverses {@link encodeOrderedKey}. Returns `undefined` if the bytes are no such key. */
@@ -50,7 +58,7 @@ export function decodeOrderedKey(bytes: ByteKey): unknown {
   }
 }
 
-/** Encodes the parts of a tuple. @throws TypeError if a part cannot be sorted */
+/** Encodes the fields of an index. Half of a surrogate pair becomes U+FFFD. @throws TypeError if a part cannot be sorted */
 export function encodeParts(parts: readonly unknown[]): ByteKey {
   let bytes = ''
   for (const part of parts) bytes += encodePart(part)
@@ -70,14 +78,18 @@ export function formatKeyBytes(bytes: ByteKey): string {
   return Array.isArray(key) ? `[${key.map(format).join(', ')}]` : format(key)
 }
 
+/** A key must not be changed, because two keys would then name the same entry. */
+function encodeKeyPart(part: unknown): ByteKey {
+  return typeof part === 'string' ? encodeString(part) : encodePart(part)
+}
+
+function encodeString(text: string): ByteKey {
+  // A zero byte ends the text. So escape the two lowest bytes, in a way that keeps their order.
+  return `s${encodeText(text).replace(/[\0\x01]/g, byte => (byte === '\0' ? '\x01\x01' : '\x01\x02'))}\0`
+}
+
 function encodePart(part: unknown): ByteKey {
-  if (typeof part === 'string') {
-    // A zero byte ends the text. So escape the two lowest bytes, in a way that keeps their order.
-    const escaped = encodeText(part.toWellFormed()).replace(/[\0\x01]/g, byte =>
-      byte === '\0' ? '\x01\x01' : '\x01\x02'
-    )
-    return `s${escaped}\0`
-  }
+  if (typeof part === 'string') return encodeString(part.toWellFormed())
   if (typeof part === 'number') return `n${encodeNumber(part)}`
   if (typeof part === 'bigint') return `i${encodeBigint(part)}\0`
   if (part instanceof Date) return `t${encodeNumber(part.getTime())}`

@@ -1,6 +1,7 @@
 import type { EntryChunkIterator, StateAccess } from '../state/access.js'
 import { subtractPrefixes } from '../state/view.js'
 import type { ByteKey, ByteKeyRange } from '../state/write-layer.js'
+import type { WriteLimits } from '../state/write-limits.js'
 import type { MountedCollection } from './catalog.js'
 
 /**
@@ -8,10 +9,12 @@ import type { MountedCollection } from './catalog.js'
  * indexes. A range over the whole state skips them.
  */
 export class UntypedStateAccess implements StateAccess {
+  readonly limits: WriteLimits | undefined
   readonly #access: StateAccess
   readonly #collections: readonly MountedCollection[]
 
   constructor(access: StateAccess, collections: readonly MountedCollection[]) {
+    this.limits = access.limits
     this.#access = access
     this.#collections = collections
   }

@@ -3,12 +3,15 @@ import type { EntryChunkIterator, StateAccess } from './access.js'
 import { byteKeyToBuffer, WriteLayer, type ByteKey, type ByteKeyRange } from './write-layer.js'
 import { iterateMergedEntries, iterateStoredEntries } from './merged-entries.js'
 import type { SharedReadSnapshot, StateStore } from './store.js'
+import { createTooManyWritesError, type WriteLimits } from './write-limits.js'
 
 /** Access to the database that ends with its request. After `revoke`, every read and write throws the given error. */
 abstract class RevocableAccess {
   #createEndError: (() => Error) | undefined
   /** The number of unfinished asynchronous operations. */
   underWay = 0
+  /** Set once the writes have exceeded their limit. The request must then fail, because a batch or a `clear` may be half done. */
+  refusal: Error | undefined
 
   revoke(error: () => Error): void {
     this.#createEndError ??= error
@@ -82,26 +85,35 @@ interface UndoEntry {
   readonly before: Buffer | null | undefined
 }
 
+/** What a command knows about its writes, beside their values. */
+interface WriteRecord {
+  /** The size of the keys and values that the command holds in memory. */
+  bytes: number
+  /** Earlier values of keys that the command has written. They are needed to roll back a part of it. Absent before the first savepoint. */
+  undo: UndoEntry[] | undefined
+  /** The keys that were overwritten since the newest savepoint. Their further values need no undo entries. */
+  overwritten: Set<ByteKey> | undefined
+}
+
 /** The database access of a command. It sees its own writes and those of all earlier commands, including writes not yet stored (§9). */
 export class CommandStateAccess extends RevocableAccess implements StateAccess {
   readonly layer: WriteLayer
+  readonly limits: WriteLimits | undefined
   readonly #store: StateStore
-  /**
-   * Earlier values of keys that this command has written. They are needed to roll back a part of the command. Absent until the first call
-   * of {@link mark}.
-   */
-  #undo: UndoEntry[] | undefined
+  #record: WriteRecord = { bytes: 0, undo: undefined, overwritten: undefined }
 
-  constructor(store: StateStore, layer = new WriteLayer()) {
+  /** @param limits if omitted, the access refuses no write */
+  constructor(store: StateStore, limits?: WriteLimits, layer = new WriteLayer()) {
     super()
     this.#store = store
+    this.limits = limits
     this.layer = layer
   }
 
   /** Returns another access to the same writes and savepoints. It stays open if this access is revoked. */
   reopen(): CommandStateAccess {
-    const reopened = new CommandStateAccess(this.#store, this.layer)
-    reopened.#undo = this.#undo
+    const reopened = new CommandStateAccess(this.#store, this.limits, this.layer)
+    reopened.#record = this.#record
     return reopened
   }
 
@@ -111,10 +123,25 @@ export class CommandStateAccess extends RevocableAccess implements StateAccess {
     return own === undefined ? this.#store.read(key) : (own ?? undefined)
   }
 
-  write(key: ByteKey, value: Buffer | null): void {
+  write(key: ByteKey, value: Buffer | null, isOldRow?: boolean): void {
+    this.writeFor(this, key, value, isOldRow)
+  }
+
+  /** Like {@link write}, but if the command has written too much, only `writer` must fail. */
+  writeFor(writer: RevocableAccess, key: ByteKey, value: Buffer | null, isOldRow = false): void {
     this.assertOpen()
-    this.#undo?.push({ key, before: this.layer.get(key) })
-    this.layer.entries.set(key, value)
+    const { limits, layer } = this
+    const record = this.#record
+    const before = layer.get(key)
+    const undo = record.overwritten?.has(key) === true ? undefined : record.undo
+    const bytes = record.bytes + measureWrite(key, value) - (undo === undefined ? measureWrite(key, before) : 0)
+    const count = layer.entries.size + (before === undefined ? 1 : 0)
+    if (limits !== undefined && !isOldRow && (count > limits.commandWritesMax || bytes > limits.commandWriteBytesMax))
+      throw (writer.refusal ??= createTooManyWritesError(limits))
+    undo?.push({ key, before })
+    if (undo !== undefined && before !== undefined) (record.overwritten ??= new Set()).add(key)
+    record.bytes = bytes
+    layer.entries.set(key, value)
   }
 
   entries(range: ByteKeyRange, reverse: boolean, limit: number): EntryChunkIterator {
@@ -123,15 +150,16 @@ export class CommandStateAccess extends RevocableAccess implements StateAccess {
 
   /** Creates a savepoint in this command's writes. Pass the returned mark to {@link rollBack} to undo all later writes. */
   mark(): number {
-    this.#undo ??= []
-    return this.#undo.length
+    this.#record.overwritten = undefined
+    return (this.#record.undo ??= []).length
   }
 
   /** Rolls back all writes since the savepoint `mark`, except those to keys with the given prefixes. */
   rollBack(mark: number, kept: readonly ByteKey[]): void {
-    const undo = this.#undo ?? []
+    const undo = this.#record.undo ?? []
     for (const { key, before } of undo.slice(mark).reverse()) {
       if (kept.some(prefix => key.startsWith(prefix))) continue
+      this.#record.bytes += measureWrite(key, before) - measureWrite(key, this.layer.get(key))
       if (before === undefined) this.layer.entries.delete(key)
       else this.layer.entries.set(key, before)
     }
@@ -140,7 +168,7 @@ export class CommandStateAccess extends RevocableAccess implements StateAccess {
   /** For each key written since the savepoint `mark`, returns the value that the key had at that savepoint. */
   valuesAtMark(mark: number): WriteLayer {
     const then = new WriteLayer()
-    for (const { key, before } of (this.#undo ?? []).slice(mark)) {
+    for (const { key, before } of (this.#record.undo ?? []).slice(mark)) {
       if (then.get(key) !== undefined) continue
       then.entries.set(key, before === undefined ? (this.#store.read(key) ?? null) : before)
     }
@@ -155,15 +183,21 @@ export class CommandStateAccess extends RevocableAccess implements StateAccess {
   }
 }
 
+function measureWrite(key: ByteKey, value: Buffer | null | undefined): number {
+  return value === undefined ? 0 : key.length + (value?.byteLength ?? 0)
+}
+
 /**
  * The database access of a shadow method. A shadow method applies the effect of another version's command to its own version's state. This
  * class wraps the command's access, so that a shadow method that times out can lose its access while the command continues (P2).
  */
 export class ShadowMethodStateAccess extends RevocableAccess implements StateAccess {
+  readonly limits: WriteLimits | undefined
   readonly #command: CommandStateAccess
 
   constructor(command: CommandStateAccess) {
     super()
+    this.limits = command.limits
     this.#command = command
   }
 
@@ -172,9 +206,9 @@ export class ShadowMethodStateAccess extends RevocableAccess implements StateAcc
     return this.#command.read(key)
   }
 
-  write(key: ByteKey, value: Buffer | null): void {
+  write(key: ByteKey, value: Buffer | null, isOldRow?: boolean): void {
     this.assertOpen()
-    this.#command.write(key, value)
+    this.#command.writeFor(this, key, value, isOldRow)
   }
 
   entries(range: ByteKeyRange, reverse: boolean, limit: number): EntryChunkIterator {

@@ -9,6 +9,7 @@ import type {
 } from '../definition/state-view.js'
 import type { EntryChunkIterator, StateAccess } from './access.js'
 import type { ByteKey, ByteKeyRange } from './write-layer.js'
+import { assertEntryWithinLimits } from './write-limits.js'
 
 export type StateCodec = TranscodedEncoding<unknown, Buffer, unknown>
 
@@ -48,7 +49,8 @@ export class PrefixedStateView implements StateView {
   }
 
   async put(key: unknown, value: unknown, options?: EncodingOptions): Promise<void> {
-    return this.#access.write(this.#toFullKey(key, options), this.#encode(value, options))
+    const fullKey = this.#toFullKey(key, options)
+    return this.#access.write(fullKey, this.#encode(fullKey, value, options))
   }
 
   async del(key: unknown, options?: EncodingOptions): Promise<void> {
@@ -60,7 +62,7 @@ export class PrefixedStateView implements StateView {
     const writes = operations.map((operation): [ByteKey, Buffer | null] => {
       const encodings = options === undefined ? operation : { ...options, ...operation }
       const key = this.#toFullKey(operation.key, encodings)
-      return [key, operation.type === 'put' ? this.#encode(operation.value, encodings) : null]
+      return [key, operation.type === 'put' ? this.#encode(key, operation.value, encodings) : null]
     })
     for (const [key, value] of writes) {
       const written = this.#access.write(key, value)
@@ -92,7 +94,10 @@ export class PrefixedStateView implements StateView {
         const entries = await source.next(Math.min(left, 1000))
         if (entries.length === 0) break
         left -= entries.length
-        for (const [key] of entries) await this.#access.write(key, null)
+        for (const [key] of entries) {
+          const written = this.#access.write(key, null)
+          if (written !== undefined) await written
+        }
       }
     } finally {
       await source.close()
@@ -137,7 +142,11 @@ export class PrefixedStateView implements StateView {
   #toFullKey(key: unknown, options: EncodingOptions | undefined): ByteKey {
     if (key === null || key === undefined)
       throw createLevelError('LEVEL_INVALID_KEY', 'a key cannot be null or undefined')
-    return this.#prefix + this.#encodeKey(key, options)
+    const bytes = this.#encodeKey(key, options)
+    // UTF-8 turns each half of a surrogate pair into U+FFFD, so different keys would name the same entry.
+    if (typeof key === 'string' && !key.isWellFormed() && bytes === encodeAsUtf8(key))
+      throw createLevelError('LEVEL_INVALID_KEY', 'a key has half of a surrogate pair: use key.toWellFormed()')
+    return this.#prefix + bytes
   }
 
   #encodeKey(key: unknown, options: EncodingOptions | undefined): ByteKey {
@@ -152,12 +161,14 @@ export class PrefixedStateView implements StateView {
     return fullKey => codec.decode(Buffer.from(fullKey.slice(prefixBytes), 'latin1'))
   }
 
-  #encode(value: unknown, options: EncodingOptions | undefined): Buffer {
+  #encode(fullKey: ByteKey, value: unknown, options: EncodingOptions | undefined): Buffer {
     if (value === null || value === undefined) {
       throw createLevelError('LEVEL_INVALID_VALUE', 'a value cannot be null or undefined')
     }
     const codec = options?.valueEncoding === undefined ? this.#valueCodec : codecOf(options.valueEncoding)
     const bytes = codec.encode(value)
+    const { limits } = this.#access
+    if (limits !== undefined) assertEntryWithinLimits(limits, 'ctx.state', fullKey.length - this.#prefix.length, bytes)
     // Copy the bytes, because the author's code can change the buffer later.
     return codec === json || codec === utf8 ? bytes : Buffer.from(bytes)
   }
@@ -179,6 +190,10 @@ export function toDecodedStateKey(key: ByteKey, { keyEncoding }: EncodingOptions
 export function toDecodedStateValue(bytes: Buffer, { valueEncoding }: EncodingOptions = {}): unknown {
   const codec = valueEncoding === undefined ? json : codecOf(valueEncoding)
   return codec.decode(codec === json || codec === utf8 ? bytes : Buffer.from(bytes))
+}
+
+function encodeAsUtf8(text: string): ByteKey {
+  return Buffer.from(text).toString('latin1')
 }
 
 function codecOf(encoding: Encoding): StateCodec {
