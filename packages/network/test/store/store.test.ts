@@ -1,9 +1,11 @@
+import { randomBytes } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import type { SerialDatabase } from '@instar/disk/level'
 import { sha256Hex } from '@instar/formats'
 import { Level } from 'level'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { PeerDatabase } from '../../src/store/store.js'
 
 let path: string
@@ -89,4 +91,22 @@ test('detects a missing trust document', async () => {
   const again = await PeerDatabase.open(path)
   await expect(again.readTrust()).rejects.toMatchObject({ code: 'DataDirectoryDamaged' })
   await again.close()
+})
+
+test('an open iterator makes LevelDB keep no old versions, which it could bring back later', async () => {
+  const store = await PeerDatabase.open(path)
+  await store.writeAnnouncements([{ peer: 'p', envelope: bytes('e'), version: 1, chainId: 'c', receivedAtMs: 5 }])
+  const iterator = vi.spyOn(Level.prototype, 'iterator')
+  const slices = store.iterateAnnouncementSlices()
+  await slices.next()
+  const level = iterator.mock.contexts[0] as Level & Pick<SerialDatabase, 'approximateSize' | 'compactRange'>
+  iterator.mockRestore()
+  const all = [Buffer.from('!'), Buffer.from('~')] as const
+  await store.writeValue('key', bytes('old'))
+  await level.compactRange(...all)
+  for (let i = 0; i < 5; i++) await store.writeValue('key', randomBytes(10_000))
+  await level.compactRange(...all)
+  expect(await level.approximateSize(...all)).toBeLessThan(15_000)
+  await slices.return(undefined)
+  await store.close()
 })
