@@ -8,7 +8,7 @@ import { readdir } from 'node:fs/promises'
 import { setTimeout as wait } from 'node:timers/promises'
 import { invariant } from '@instar/formats'
 import type { Level } from 'level'
-import { iterateWithoutSnapshot, type NativeSnapshot, takeNativeSnapshot } from './native-snapshots.js'
+import { type NativeSnapshot, takeNativeSnapshot } from './native-snapshots.js'
 import { type Moment, type NumberedWrite, oldValueLimits, OldValues } from './old-values.js'
 import { type LevelIterator, type LevelKeyRange, PastIterator } from './past-iterator.js'
 
@@ -66,6 +66,8 @@ export class SerialDatabase {
   readonly #level: WrappedLevel
   readonly #oldValues: OldValues
   #endedWrites = 0
+  /** The state after the ended writes. Iterators share it, and it becomes the `before` of the next write. */
+  #present: NativeSnapshot | undefined
   /** The newest write, with the state before it. It is kept while it runs, and while snapshots need it. */
   #lastWrite: (NumberedWrite & { readonly before: NativeSnapshot }) | undefined
   /** The turns that wait for the running one. Undefined while none runs. */
@@ -103,7 +105,7 @@ export class SerialDatabase {
     return old === undefined ? this.#read(key, this.#findNativeSnapshot(moment)) : (old ?? undefined)
   }
 
-  /** Without a snapshot, the iterator shows the present, and never expires. @throws CallError Busy if the snapshot has expired */
+  /** Without a snapshot, the iterator shows all ended writes, and never expires. @throws CallError Busy if the snapshot has expired */
   iterator(range: LevelRange): LevelIterator {
     if (range.snapshot === undefined) return this.#iterate(range)
     const moment = toReadableMoment(range.snapshot)
@@ -113,7 +115,7 @@ export class SerialDatabase {
   }
 
   keys(range: LevelKeyRange): { all(): Promise<Buffer[]> } {
-    return iterateWithoutSnapshot(this.#level, snapshot => this.#level.keys({ ...range, snapshot }))
+    return this.#level.keys({ ...range, snapshot: this.#pinPresent() })
   }
 
   /** Writes atomically, after all earlier writes. It never waits for a snapshot. Do not change the operations afterwards. */
@@ -121,13 +123,14 @@ export class SerialDatabase {
     if (operations.length === 0) return Promise.resolve()
     return this.#runInTurn(async () => {
       this.#settleLastWrite()
-      const before = takeNativeSnapshot(this.#level)
+      const before = this.#pinPresent()
       this.#lastWrite = { number: this.#endedWrites + 1, operations, isBackground, before }
       try {
         // Pass no options if possible, because `level` copies them into every operation, which is slow.
         await this.#level.batch(operations, sync ? { sync } : {})
       } finally {
         this.#endedWrites++
+        this.#present = undefined
         this.#maybeForgetLastWrite()
       }
     })
@@ -184,12 +187,17 @@ export class SerialDatabase {
   }
 
   #read(key: Buffer, snapshot: NativeSnapshot | undefined): Buffer | undefined {
-    return snapshot === undefined ? this.#level.getSync(key) : this.#level.getSync(key, { snapshot })
+    if (snapshot === undefined) return this.#level.getSync(key)
+    // Without the encodings, `level` copies the options.
+    return this.#level.getSync(key, { snapshot, keyEncoding: 'buffer', valueEncoding: 'buffer' })
   }
 
-  #iterate(range: LevelRange, before?: NativeSnapshot): LevelIterator {
-    const open = (snapshot: NativeSnapshot): LevelIterator => this.#level.iterator({ ...range, snapshot })
-    return before === undefined ? iterateWithoutSnapshot(this.#level, open) : open(before)
+  #iterate(range: LevelRange, snapshot = this.#pinPresent()): LevelIterator {
+    return this.#level.iterator({ ...range, snapshot })
+  }
+
+  #pinPresent(): NativeSnapshot {
+    return (this.#present ??= takeNativeSnapshot(this.#level))
   }
 
   /** Returns the native snapshot that hides the last write, if a moment precedes that write. */
