@@ -33,10 +33,10 @@ export const defaultHostLimits = {
   indexRowsMax: 100_000,
   indexRowBytesMax: 16 * 1024 * 1024,
   /**
-   * How many entries and index rows one command can write or delete, and the total size of their keys and new values. A command that
-   * writes more gets `Failed` and changes nothing, even if it catches the error.
+   * How many entries and index rows one command can write or delete, and the total size of their keys and new values. A deleted index
+   * row counts as half a write. A command that writes more gets `Failed` and changes nothing, even if it catches the error.
    */
-  commandWritesMax: 1_000_000,
+  commandWritesMax: 500_000,
   commandWriteBytesMax: 128 * 1024 * 1024,
   /** The maximum number of concurrent queries. Further queries get `Busy`. */
   queriesMax: 10_000,

@@ -89,6 +89,8 @@ interface UndoEntry {
 interface WriteRecord {
   /** The size of the keys and values that the command holds in memory. */
   bytes: number
+  /** The number of deleted index rows. They need less memory than other writes. */
+  oldRows: number
   /** Earlier values of keys that the command has written. They are needed to roll back a part of it. Absent before the first savepoint. */
   undo: UndoEntry[] | undefined
   /** The keys that were overwritten since the newest savepoint. Their further values need no undo entries. */
@@ -100,7 +102,7 @@ export class CommandStateAccess extends RevocableAccess implements StateAccess {
   readonly layer: WriteLayer
   readonly limits: WriteLimits | undefined
   readonly #store: StateStore
-  #record: WriteRecord = { bytes: 0, undo: undefined, overwritten: undefined }
+  #record: WriteRecord = { bytes: 0, oldRows: 0, undo: undefined, overwritten: undefined }
 
   /** @param limits if omitted, the access refuses no write */
   constructor(store: StateStore, limits?: WriteLimits, layer = new WriteLayer()) {
@@ -135,11 +137,12 @@ export class CommandStateAccess extends RevocableAccess implements StateAccess {
     const before = layer.get(key)
     const undo = record.overwritten?.has(key) === true ? undefined : record.undo
     const bytes = record.bytes + measureWrite(key, value) - (undo === undefined ? measureWrite(key, before) : 0)
-    const count = layer.entries.size + (before === undefined ? 1 : 0)
+    const count = layer.entries.size + (before === undefined ? 1 : 0) - record.oldRows / 2
     if (limits !== undefined && !isOldRow && (count > limits.commandWritesMax || bytes > limits.commandWriteBytesMax))
       throw (writer.refusal ??= createTooManyWritesError(limits))
     undo?.push({ key, before })
     if (undo !== undefined && before !== undefined) (record.overwritten ??= new Set()).add(key)
+    if (isOldRow && before === undefined) record.oldRows++
     record.bytes = bytes
     layer.entries.set(key, value)
   }
