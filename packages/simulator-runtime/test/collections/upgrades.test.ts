@@ -209,7 +209,7 @@ describe('the rollback of a patch', () => {
           copies.push(`${path}-killed-${copies.length}`)
           await cp(path, copies.at(-1)!, { recursive: true })
         }
-      }) as typeof db
+      })
     }
     const { object, write } = await startStore([old, next], { openState })
     await write(old, ({ users }) => users.put('m', { email: 'taken' }))
