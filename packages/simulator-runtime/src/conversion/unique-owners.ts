@@ -73,8 +73,6 @@ export class FirstOwners {
 
   /** A revert after the sweep builds the index in another key space, so the note names the index by its id. */
   #toNoteKey({ index, row }: UniqueRow): ByteKey {
-    const id = this.#indexIds.get(index) ?? computeIndexId(index)
-    this.#indexIds.set(index, id)
-    return this.#prefix + id + row.slice(index.prefix.length)
+    return this.#prefix + this.#indexIds.getOrInsertComputed(index, computeIndexId) + row.slice(index.prefix.length)
   }
 }

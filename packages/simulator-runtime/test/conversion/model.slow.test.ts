@@ -139,12 +139,18 @@ const steps = fc.oneof(
     arbitrary: fc.record({
       does: fc.constant('register'),
       group: fc.constantFrom('members', 'guests'),
-      key: fc.constantFrom('a', 'b', 'c', 'd', 'A', 'B'),
-      email: fc.option(fc.constantFrom('xy', 'xy', 'Xy', 'XY', 'z', 'z', 'Z'))
+      key: fc.constantFrom('a', 'b', 'c', 'd', 'B', 'C'),
+      email: fc.option(fc.constantFrom('xy', 'Xy', 'XY', 'z', 'Z', 'w'))
     })
   },
   { weight: 8, arbitrary: fc.record({ does: fc.constantFrom(...actions) }) }
 ) as fc.Arbitrary<Step>
+
+/** Each history begins with owners, so that more of its rollbacks find a conflict. */
+const firstOwners = (['members', 'guests'] as const).flatMap((group): Step[] => [
+  { does: 'register', group, key: 'b', email: 'xy' },
+  { does: 'register', group, key: 'c', email: 'z' }
+])
 
 /** A collection whose keys and unique addresses can lose their capitals in a rollback. */
 class People {
@@ -374,7 +380,7 @@ it('a conversion in place behaves like one that converts everything at the switc
   const seen = new Set<string>()
   await fc.assert(
     fc.property(fc.array(steps, { minLength: 50, maxLength: 110, size: 'max' }), async history => {
-      for (const each of await runHistory(history)) seen.add(each)
+      for (const each of await runHistory([...firstOwners, ...history])) seen.add(each)
     }),
     { numRuns: 40 }
   )
