@@ -7,7 +7,8 @@
 // - A *rebuilt* collection has all its entries in the conversion's own key space. The old entries under its name are hidden.
 //
 // So while the cursor is at the start, the state below is a complete state of the old version, with right indexes. A rollback settles
-// the contested unique values (see `unique-owners.ts`), and removes the layer. KVolve converts lazily too, but tags each entry with its version (Saur, Dumitraş and Hicks, ICSME 2016).
+// the contested unique values (see `unique-owners.ts`), and removes the layer. KVolve converts lazily too, but tags each entry with its
+// version (Saur, Dumitraş and Hicks, ICSME 2016).
 
 import { isSameJson, type UnfinishedConversion } from '@instar/formats'
 import type { LevelSnapshot } from '@instar/disk/level'
@@ -22,6 +23,7 @@ import { toPrefixKeyRange, toPrefixUpperBound } from '../state/view.js'
 import { byteKeyToBuffer, WriteLayer, type ByteKey, type ByteKeyRange } from '../state/write-layer.js'
 import type { CollectionConversion } from './collection-conversion.js'
 import type { InPlaceCode } from './layout.js'
+import { joinByKey, takeFirst, type ChunkIterator, type StoredForms } from './stored-forms.js'
 import {
   displacesRivals,
   FirstOwners,
@@ -64,9 +66,6 @@ type Segment = ConvertedSegment | (Span & { readonly kind: 'plain' | 'rebuilt' }
 
 /** An old form that was removed, with its key in the collection, and with the rows that it had in the old unique indexes. */
 type Removal = { readonly key: ByteKey; readonly old: Buffer; readonly rows: readonly ByteKey[] }
-
-/** A key, with its value in the state below and its value beside that state. At least one of them exists. */
-type StoredForms = readonly [key: ByteKey, below: Buffer | undefined, beside: Buffer | undefined]
 
 /** The stored cursor is this text, or else a `k` and a key without the prefix of its state. */
 const endMark = 'end'
@@ -477,58 +476,4 @@ function clip<S extends Span>(span: S, { from, to }: Span): S {
 
 function toRange({ from, to }: Span): ByteKeyRange {
   return { lower: from, lowerInside: true, upper: to, upperInside: false }
-}
-
-interface ChunkIterator<T> {
-  next(count: number): Promise<T[]>
-  close(): Promise<void>
-}
-
-/** Returns the first chunk, and closes the iterator. */
-async function takeFirst<T>(source: ChunkIterator<T>, count: number): Promise<T[]> {
-  try {
-    return await source.next(count)
-  } finally {
-    await source.close()
-  }
-}
-
-/** Merges two sorted iterators, and pairs their values that have the same key. */
-function joinByKey(
-  below: EntryChunkIterator,
-  beside: EntryChunkIterator,
-  reverse: boolean
-): ChunkIterator<StoredForms> {
-  // Each side holds its unread entries in reverse order.
-  const createSide = (source: EntryChunkIterator) => ({
-    source,
-    ahead: new Array<[ByteKey, Buffer]>(),
-    hasEnded: false
-  })
-  const sides = [createSide(below), createSide(beside)] as const
-  const [left, right] = sides
-  const needsChunk = ({ ahead, hasEnded }: typeof left): boolean => ahead.length === 0 && !hasEnded
-  return {
-    async next(count) {
-      for (const side of sides.filter(needsChunk)) {
-        side.ahead = (await side.source.next(count)).reverse()
-        side.hasEnded = side.ahead.length === 0
-      }
-      const joined: StoredForms[] = []
-      while (joined.length < count && !needsChunk(left) && !needsChunk(right)) {
-        const [a, b] = [left.ahead.at(-1)?.[0], right.ahead.at(-1)?.[0]]
-        const key = a === undefined || (b !== undefined && b < a !== reverse) ? b : a
-        if (key === undefined) break
-        joined.push([
-          key,
-          key === a ? left.ahead.pop()?.[1] : undefined,
-          key === b ? right.ahead.pop()?.[1] : undefined
-        ])
-      }
-      return joined
-    },
-    async close() {
-      await Promise.all([below.close(), beside.close()])
-    }
-  }
 }
