@@ -3,7 +3,7 @@
 // One rule keeps indexes right through upgrades, rollbacks and crashes: before a host serves a call, the catalog lists exactly the indexes
 // that this host maintains. The host builds a missing index, and forgets any other; see `../open/reconcile-collections.ts`.
 
-import type { CollectionCatalog, StateMeta } from '@instar/formats'
+import type { CollectionCatalog, StateMeta, UnfinishedConversion } from '@instar/formats'
 import { toKeySpacePrefix } from '../state/key-spaces.js'
 import type { ByteKey } from '../state/write-layer.js'
 import type { CollectionType, CollectionTypes } from './collection-type.js'
@@ -28,6 +28,11 @@ export function indexSpacesOf(meta: StateMeta, space: string): IndexSpaces {
 /** Lists the collections that a patch has created in the object's state; see `../open/created-collections.ts`. */
 export function createdCollectionsOf({ collections, spaces }: StateMeta): readonly string[] {
   return collections?.[spaces.object]?.created ?? []
+}
+
+/** Returns the key space with the first owners of a conversion's old unique values. It outlives the sweep, so a revert can take it over. */
+export function toOwnersKeySpace({ space, owners }: UnfinishedConversion): string {
+  return owners ?? `${space}.cursor`
 }
 
 /** Places collections in the state with this key prefix. */

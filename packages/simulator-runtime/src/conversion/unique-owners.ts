@@ -6,6 +6,7 @@
 //   its first owner.
 
 import type { UnfinishedConversion } from '@instar/formats'
+import { toOwnersKeySpace } from '../collections/catalog.js'
 import { computeIndexId, listRows, type MountedIndex } from '../collections/indexes.js'
 import { toCursorKey, toKeySpacePrefix } from '../state/key-spaces.js'
 import { byteKeyToBuffer, type ByteKey, type WriteLayer } from '../state/write-layer.js'
@@ -21,11 +22,6 @@ export type Claim = 'entry' | 'rival' | undefined
 
 /** Marks a value whose first owner was not recorded, or no longer is. */
 export const unknownOwner = Symbol('unknown owner')
-
-/** Returns the key space with the first owners. It outlives the sweep, so a revert can take it over. */
-export function toOwnersKeySpace({ space, owners }: UnfinishedConversion): string {
-  return owners ?? `${space}.cursor`
-}
 
 /** Returns the key prefix of the notes that name the waiting entries. */
 export function toWaitingPrefix(record: UnfinishedConversion): ByteKey {

@@ -5,6 +5,7 @@ import {
   indexSpacesOf,
   listIndexDefinitions,
   nameMissingIndexes,
+  toOwnersKeySpace,
   updateCatalog,
   type IndexSpaces
 } from '../collections/catalog.js'
@@ -12,7 +13,6 @@ import type { CollectionTypes } from '../collections/collection-type.js'
 import { computeIndexId, isUniqueIndexId, type IndexDefinition } from '../collections/indexes.js'
 import { createKeySpaceNameGenerator } from '../state/key-spaces.js'
 import type { InPlaceCode } from '../conversion/layout.js'
-import { toOwnersKeySpace } from '../conversion/unique-owners.js'
 
 /** The upgrade to one version. */
 export interface ConvertingUpgrade extends CodeRef {
