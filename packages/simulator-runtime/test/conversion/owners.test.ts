@@ -13,7 +13,7 @@ const [text, Lower, Any] = [z.string(), z.string().regex(/^[a-z]+$/), z.string()
 const indexes = { byEmail: { fields: ['email'], unique: true } } as const
 const others = collection(text, z.int())
 const anyVersion = {} as { collections: { users: never } }
-type Views = { users: Collection<string, object, { byEmail: [string] }> }
+type Views = { users: Collection<unknown, unknown, Record<string, unknown[]>> }
 
 async function start(...args: Parameters<typeof startStore>) {
   const store = await startStore(...args)
@@ -23,7 +23,9 @@ async function start(...args: Parameters<typeof startStore>) {
       for (const [key, value] of Object.entries(entries)) await (value ? users.put(key, value) : users.del(key))
     })
   const list = async () =>
-    Object.fromEntries(await store.read(anyVersion, ({ users }: Views) => users.iterator().all()))
+    Object.fromEntries(
+      (await store.read(anyVersion, ({ users }: Views) => users.iterator().all())) as Array<[string, unknown]>
+    )
   const findOwner = (email: string) =>
     store.read(anyVersion, ({ users }: Views) => users.index('byEmail').getKey(email))
   return { ...store, put, list, findOwner }
