@@ -69,7 +69,6 @@ function listStoredConstants(definition: Definition): Array<{ readonly text: str
 /** Stops the clocks at one time, and makes `Math.random` return one number. Returns the function that undoes this. */
 function pretend(nowMs: number, chance: number): () => void {
   // The module can keep these two functions, as in `default(Date.now)`. They call the real ones, so that the traps still see them.
-  // oxlint-disable-next-line typescript/unbound-method -- neither uses `this`
   const real = { now: Date.now, random: Math.random }
   const [now, random] = [() => nowMs + 0 * real.now(), () => chance + 0 * real.random()]
   const date = new Proxy(Date, {

@@ -219,7 +219,7 @@ function summarizeDerivation(
   const { refusable, stored, hasOwnTransform } = derivation
   const classes = { old: omitUndefined({ collections: oldCollections }), new: next }
   const diff = diffDerivedUpgrade({ old, new: next.contract }, derivation, classes)
-  const { layout, reversed: reversible = [] } = compileInPlaceCode(upgrade) ?? {}
+  const { layout, reversible = [] } = compileInPlaceCode(upgrade) ?? {}
   const reversed = reversible.filter(name => layout?.rebuilt.includes(name))
   const inPlace = layout && { converted: layout.converted, reversed, rebuildsUntyped: layout.rebuildsUntyped }
   const unconverted = describeUnconvertedCollections(upgrade)

@@ -15,6 +15,8 @@ import type { ReverseDefinition } from '../definition/reverse.js'
 import type { Mapping } from '../definition/twin.js'
 import { deriveExtension } from '../definition/derive/derive.js'
 import type { FacadeCode, FacadeMethod, ShadowMethod, ShadowMethodTable } from './facade.js'
+import { inspectArguments } from '../definition/derive/shapes/inspect.js'
+import { unshareDefaults } from './unshared-defaults.js'
 import { limitArgumentIssues, limitIssues, validateWithSchema } from './validate.js'
 import { compileCollections, createEntryValidator } from '../collections/collection-type.js'
 
@@ -287,7 +289,10 @@ function buildFacadeCode(
     methods.set(name, {
       name,
       kind: method.kind,
-      input: limitArgumentIssues(contract, name, method, code.inputs?.get(name)),
+      input: unshareDefaults(
+        limitArgumentIssues(contract, name, method, code.inputs?.get(name)),
+        inspectArguments(method)
+      ),
       output: limitIssues(method.output),
       http: method.http,
       grpc: method.grpc,

@@ -38,7 +38,8 @@ export function limitArgumentIssues(contract: Contract, name: string, method: Me
   return replaceValidate(given, value => (isLargeValue(value) ? (own ??= createOwn()) : given).validate(value))
 }
 
-function replaceValidate(standard: Standard, validate: Standard['validate']): Standard {
+/** Returns the standard interface of a validator, with another function `validate`. */
+export function replaceValidate(standard: Standard, validate: Standard['validate']): Standard {
   return Object.create(standard, { validate: { value: validate } }) as Standard
 }
 

@@ -6,7 +6,14 @@ import { listLinksRecursively, type ShapeLink } from '../definition/derive/link.
 import { findDefault } from '../definition/derive/shapes/defaults.js'
 import { listShapesRecursively, type ValidatorShape } from '../definition/derive/shapes/shape.js'
 import { keepUndeclaredFields } from '../definition/derive/undeclared-fields.js'
-import { findPartShape, findUnionOption, hasKind, validateNow, type PlainObject } from '../definition/derive/values.js'
+import {
+  findPartShape,
+  findUnionOption,
+  hasKind,
+  listDeclaredKeys,
+  validateNow,
+  type PlainObject
+} from '../definition/derive/values.js'
 import { observeOutcome, varying } from './outcomes.js'
 import { copyStoredValue, decodeStoredText } from './stored-value.js'
 
@@ -23,8 +30,7 @@ const defaultsByShape = new WeakMap<ValidatorShape, readonly PartDefault[]>()
 export function listDefaults(shape: ValidatorShape): readonly PartDefault[] {
   let defaults = defaultsByShape.get(shape)
   if (defaults !== undefined) return defaults
-  const keys = Object.keys(shape.kind === 'object' ? shape.fields : shape.kind === 'list' ? shape.items : {})
-  defaults = keys
+  defaults = listDeclaredKeys(shape)
     .filter(key => findDefault(shape, key) !== undefined)
     .map(key => {
       const outcome = observeOutcome(() => findDefault(shape, key))

@@ -31,7 +31,7 @@ export interface InPlaceCode {
   /** For each new index whose rows an old index already has, the id of that old index. */
   readonly sharedIndexIds: ReadonlyMap<string, string>
   /** The new collections that have a way back. A rollback converts the rebuilt ones among them while calls wait. */
-  readonly reversed: readonly string[]
+  readonly reversible: readonly string[]
   readonly derivation: DerivedUpgradeMetadata
 }
 
@@ -60,7 +60,7 @@ export function compileInPlaceCode(
   const conversions = new Map(
     converted.map(each => [each.new, new CollectionConversion(each.types, each.value, each.values)])
   )
-  const reversed = [...types.new.keys()].filter(
+  const reversible = [...types.new.keys()].filter(
     name => pairs.some(each => each.new === name) || declared?.collections?.[name]?.down !== undefined
   )
   return {
@@ -68,7 +68,7 @@ export function compileInPlaceCode(
     types,
     conversions,
     sharedIndexIds: new Map(staying.flatMap(listSharedIndexIds)),
-    reversed,
+    reversible,
     derivation
   }
 }

@@ -254,7 +254,7 @@ function planUndoInPlace(
   conversion: UnfinishedConversion
 ): Pick<StateVersionChange, 'to' | 'made' | 'inPlace'> {
   const { space, layout, version } = conversion
-  const isReversed = layout.rebuildsUntyped || layout.rebuilt.some(each => code.reversed.includes(each))
+  const isReversed = layout.rebuildsUntyped || layout.rebuilt.some(each => code.reversible.includes(each))
   const lost = [toLossyEntriesKeySpace(space), ...(isReversed ? [] : [space])]
   return {
     to: markStatesWithUniqueWrites(undoConversion(to, conversion, code, isReversed), lost, version),

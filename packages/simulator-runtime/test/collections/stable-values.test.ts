@@ -6,7 +6,15 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import * as z from 'zod'
 import { compileCollections } from '../../src/collections/collection-type.js'
 import { listRows } from '../../src/collections/indexes.js'
-import { change, collection, defineUpgrade, type CollectionDefinitions } from '../../src/index.js'
+import {
+  change,
+  collection,
+  command,
+  defineClass,
+  defineContract,
+  defineUpgrade,
+  type CollectionDefinitions
+} from '../../src/index.js'
 import { defineStore, startStore } from '../fixtures/collections.js'
 
 const text = z.string()
@@ -36,6 +44,20 @@ describe('a read', () => {
     const users = compile(collection(text, z.object({ email: text.toLowerCase(), logins: z.int().default(0) })))
     expect(users.decodeValue(toBytes({ email: 'Ada@x' }))).toEqual({ email: 'Ada@x', logins: 0 })
   })
+})
+
+it('a method that changes the default of its argument changes no later argument, and no entry', async () => {
+  const User = z.object({ diary: z.object({ notes: z.array(text) }).default({ notes: [] }) })
+  const contract = defineContract('Users', { note: command(z.tuple([User, text]), z.array(text)) })
+  class Users {
+    note({ diary }: z.infer<typeof User>, note: string): string[] {
+      diary.notes.push(note)
+      return diary.notes
+    }
+  }
+  const { object } = await startStore([defineClass(contract, Users)])
+  await object.call(1, 'note', [{}, 'secret'])
+  expect([await object.call(1, 'note', [{}, 'own']), User.parse({})]).toEqual([['own'], { diary: { notes: [] } }])
 })
 
 describe('a write', () => {

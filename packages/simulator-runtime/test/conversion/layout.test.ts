@@ -18,7 +18,7 @@ let counter = 0
 function compile(old: CollectionDefinitions, next: CollectionDefinitions, changes: Change[], options: object = {}) {
   const [from, to] = [defineStore({ users, ...old }), defineStore({ users, ...next })]
   const code = compileInPlaceCode(defineUpgrade({ from, to, changes, ...options }))
-  return code && { ...code, reversed: code.layout.rebuilt.filter(name => code.reversed.includes(name)) }
+  return code && { ...code, reversed: code.layout.rebuilt.filter(name => code.reversible.includes(name)) }
 }
 
 const compileNotes = (given: Change, options: object = {}) =>

@@ -96,7 +96,7 @@ function selectShapeReader(validator: StandardSchemaV1): object {
 }
 
 /** Returns the shape of a method's arguments. An HTTP route has one argument, with its path parameters, its query and its body. */
-function inspectArguments({ input, http }: Method): ValidatorShape {
+export function inspectArguments({ input, http }: Method): ValidatorShape {
   const { parts } = input['~standard'] as { readonly parts?: RouteValidators }
   if (parts === undefined || http === undefined) return inspectValidator(input)
   const text: ValidatorShape = { kind: 'scalar', name: 'string' }
