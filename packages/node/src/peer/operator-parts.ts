@@ -131,7 +131,7 @@ function createListeners(parts: PeerFoundation & NetworkComponents & ServiceComp
   return {
     endpoints,
     tcpListener: config.tcp && createTcp(config.tcp),
-    async startHttp() {
+    startHttp: async () => {
       if (config.http !== undefined) return (await loadHttp()).startHttpListener(config.http, httpParts)
       // Without a listener, the store of Idempotency-Keys misses the rollbacks of this run.
       await distrustStoredResponses(parts.directory.paths).catch((thrown: unknown) => parts.log.warn(messageOf(thrown)))

@@ -52,7 +52,7 @@ describe('the limits of one entry', () => {
     const { write, read } = await startStore([v1], { limits: small })
     await write(v1, async (_, state) => {
       await expect(state.put(text(11), 1)).rejects.toThrow('a key of ctx.state has 11 bytes')
-      const batch = state.sublevel('s').batch([
+      const batch = state.sublevel('s').batch<string, unknown>([
         { type: 'put', key: 'a', value: 1 },
         { type: 'put', key: 'b', value: text(199) }
       ])
