@@ -37,6 +37,11 @@ type WrappedLevel = Pick<Level<Buffer, Buffer>, 'getSync' | 'snapshot' | 'status
   iterator(options: object): LevelIterator
   keys(options: object): { all(): Promise<Buffer[]> }
   batch(operations: LevelOperation[], options: object): Promise<void>
+  batch(): {
+    put(key: Buffer, value: Buffer): unknown
+    del(key: Buffer): unknown
+    write(options: object): Promise<void>
+  }
   compactRange?(start: Buffer, end: Buffer): Promise<void>
   approximateSize?(start: Buffer, end: Buffer): Promise<number>
   getProperty?(name: string): string
@@ -60,6 +65,8 @@ class OpenSnapshot implements LevelSnapshot {
 /** {@link SerialDatabase.clearChunk} deletes at most this many entries, and stops after this many bytes. */
 const chunkEntriesMax = 500
 const chunkBytesMax = 1024 * 1024
+/** A write with more operations uses a chained batch. */
+const listedOperationsMax = 10_000
 
 /** A Level database with only those methods that cannot bring old values back. */
 export class SerialDatabase {
@@ -127,7 +134,9 @@ export class SerialDatabase {
       this.#lastWrite = { number: this.#endedWrites + 1, operations, isBackground, before }
       try {
         // Pass no options if possible, because `level` copies them into every operation, which is slow.
-        await this.#level.batch(operations, sync ? { sync } : {})
+        const options = sync ? { sync } : {}
+        if (operations.length <= listedOperationsMax) await this.#level.batch(operations, options)
+        else await this.#writeChained(operations, options)
       } finally {
         this.#endedWrites++
         this.#present = undefined
@@ -184,6 +193,15 @@ export class SerialDatabase {
   readonly #release = (moment: Moment): void => {
     this.#oldValues.release(moment)
     this.#maybeForgetLastWrite()
+  }
+
+  /** Level keeps several copies of each operation of a list. A chained batch keeps only its bytes. */
+  #writeChained(operations: readonly LevelOperation[], options: object): Promise<void> {
+    const batch = this.#level.batch()
+    for (const each of operations)
+      if (each.type === 'put') batch.put(each.key, each.value)
+      else batch.del(each.key)
+    return batch.write(options)
   }
 
   #read(key: Buffer, snapshot: NativeSnapshot | undefined): Buffer | undefined {

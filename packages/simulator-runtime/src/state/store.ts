@@ -223,12 +223,31 @@ export class StateStore {
   }
 }
 
+/** A write with more keys than this creates the buffer of a deleted key only when it is read. */
+const bufferedKeysMax = 10_000
+
+/** A deletion in a very large write. A buffer would take more memory than its key. */
+class LazyDeletion {
+  readonly type = 'del'
+  readonly #key: ByteKey
+
+  constructor(key: ByteKey) {
+    this.#key = key
+  }
+
+  get key(): Buffer {
+    return byteKeyToBuffer(this.#key)
+  }
+}
+
 export function toOperations(layer: WriteLayer): LevelOperation[] {
   const operations: LevelOperation[] = []
   for (const [key, value] of layer.entries) {
-    operations.push(
-      value === null ? { type: 'del', key: byteKeyToBuffer(key) } : { type: 'put', key: byteKeyToBuffer(key), value }
-    )
+    if (value === null && layer.entries.size > bufferedKeysMax) operations.push(new LazyDeletion(key))
+    else
+      operations.push(
+        value === null ? { type: 'del', key: byteKeyToBuffer(key) } : { type: 'put', key: byteKeyToBuffer(key), value }
+      )
   }
   return operations
 }
