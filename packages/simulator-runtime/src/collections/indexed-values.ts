@@ -1,7 +1,6 @@
 // Questions about the indexed fields of a value that its rows cannot answer, because the rows are too large to build or too coarse.
 
-import { isObjectWithFields } from '../definition/derive/values.js'
-import type { IndexDefinition, PathStep } from './indexes.js'
+import { listFieldValues, type IndexDefinition } from './indexes.js'
 
 /** The number of an entry's rows, and the approximate size of their fields and keys. */
 export interface RowsSize {
@@ -18,7 +17,7 @@ export function measureRows(indexes: readonly IndexDefinition[], keyBytes: numbe
   for (const { fields } of indexes) {
     let [count, listBytes, repeatedBytes] = [1, 0, keyBytes]
     for (const path of fields) {
-      const items = listFieldValues(value, path, 0, [])
+      const items = listFieldValues(value, path)
       let size = 0
       for (const item of items) size += measureField(item)
       if (items.length === 1) repeatedBytes += size
@@ -38,23 +37,11 @@ export function isAmbiguousInRows(field: unknown): boolean {
 /** Whether a value really has the ambiguous ones among the first fields of an index. */
 export function hasAmbiguousFields(index: IndexDefinition, fields: readonly unknown[], value: unknown): boolean {
   return index.fields.every(
-    (path, at) => !isAmbiguousInRows(fields[at]) || listFieldValues(value, path, 0, []).includes(fields[at])
+    (path, at) => !isAmbiguousInRows(fields[at]) || listFieldValues(value, path).includes(fields[at])
   )
 }
 
 function measureField(field: unknown): number {
   if (typeof field === 'string') return Buffer.byteLength(field)
   return field instanceof Uint8Array ? 2 * field.length : simpleFieldBytes
-}
-
-function listFieldValues(value: unknown, path: readonly PathStep[], depth: number, found: unknown[]): unknown[] {
-  const step = path[depth]
-  if (step === undefined) {
-    found.push(value)
-    return found
-  }
-  const field = isObjectWithFields(value) ? value[step.key] : undefined
-  if (step.isList === undefined) return listFieldValues(field, path, depth + 1, found)
-  for (const item of Array.isArray(field) ? field : []) listFieldValues(item, path, depth + 1, found)
-  return found
 }

@@ -90,7 +90,7 @@ export function listRows(
   // This runs for each write, so it uses loops, which are several times as fast as `flatMap`.
   const rows: Array<{ index: MountedIndex; row: ByteKey }> = []
   for (const index of indexes) {
-    const columns = index.fields.map(path => readPath(value, path, [], []))
+    const columns = index.fields.map(path => listFieldValues(value, path))
     const list = columns.find(each => each.length !== 1) ?? [undefined]
     for (const item of list)
       rows.push({
@@ -111,10 +111,12 @@ export function describeUniqueIndex({ name, fields }: IndexDefinition): string {
   return `${paths.join(' and ')} in the unique index ${name}`
 }
 
-/**
- * Adds the one value at a path to `found`, or one value for each item if the path passes through a list.
- * @param outer the values through which the path has already passed
- */
+/** Returns the one value at a path, or one value for each item if the path passes through a list. */
+export function listFieldValues(value: unknown, path: readonly PathStep[]): unknown[] {
+  return readPath(value, path, [], [])
+}
+
+/** @param outer the values through which the path has already passed */
 function readPath(value: unknown, path: readonly PathStep[], outer: unknown[], found: unknown[]): unknown[] {
   const step = path[outer.length]
   if (step === undefined) {

@@ -192,11 +192,9 @@ export function createValidatorWithoutTransforms(
   validator: StandardSchemaV1,
   shape: ValidatorShape
 ): StandardSchemaV1['~standard'] {
-  const standard = validator['~standard']
   const affected = new Set(
     listShapesRecursively(shape).filter(each => listShapesRecursively(each).some(part => part.transforms))
   )
-  if (affected.size === 0) return standard
 
   function restore(part: ValidatorShape, output: unknown, input: unknown): unknown {
     if (!affected.has(part)) return output
@@ -214,10 +212,10 @@ export function createValidatorWithoutTransforms(
     return copy
   }
   const validate = (input: unknown) =>
-    andThen(standard.validate(input), result =>
-      result.issues ? result : { value: restore(shape, result.value, input) }
+    andThen(validateWithFewIssues(validator, input), result =>
+      result.issues || affected.size === 0 ? result : { value: restore(shape, result.value, input) }
     )
-  return Object.create(standard, { validate: { value: validate } }) as typeof standard
+  return Object.create(validator['~standard'], { validate: { value: validate } }) as StandardSchemaV1['~standard']
 }
 
 /** Creates a sample value with all fields of a shape. The value may violate the shape's constraints. */
