@@ -5,7 +5,7 @@ import type { DeadlineScheduler } from '../deadlines.js'
 import type { SerialCommandQueue } from '../state/command-queue.js'
 import type { HostRuntimeLimits, StateBuildProgress } from '../host-types.js'
 import type { ByteKey, WriteLayer } from '../state/write-layer.js'
-import { isCompactionLagging } from '../state/database.js'
+import { findDatabaseLag } from '../state/database.js'
 import { iterateEntriesExcept } from '../state/merged-entries.js'
 import { BackgroundThrottle, pauseToWorkRatioMax } from '../state/background-throttle.js'
 import { writeBatchUnsynced, type StateStore } from '../state/store.js'
@@ -79,7 +79,7 @@ export class BackgroundStateBuild {
     this.#cursor = new ConversionCursor(stateMapping.sources)
     this.#fetched = new ConversionCursor(stateMapping.sources)
     const signal = AbortSignal.any([init.signal, this.#stopThrottling.signal])
-    this.#pace = new BackgroundThrottle({ calls, signal, isLagging: () => isCompactionLagging(store.db) })
+    this.#pace = new BackgroundThrottle({ calls, signal, isLagging: () => findDatabaseLag(store.db) })
     this.#progressEstimator = new BuildProgressEstimator(store.db, stateMapping.sources)
     const assertOpen = (): void => {
       if (this.#endError !== undefined) throw this.#endError

@@ -19,7 +19,7 @@ import {
 import type { ConversionStatus, HostLog, HostRuntimeLimits } from '../host-types.js'
 import { BackgroundThrottle } from '../state/background-throttle.js'
 import type { SerialCommandQueue } from '../state/command-queue.js'
-import { compactRange, estimateRangeBytesOnDisk, isCompactionLagging } from '../state/database.js'
+import { compactRange, estimateRangeBytesOnDisk, findDatabaseLag } from '../state/database.js'
 import type { StateStore } from '../state/store.js'
 import { WriteLayer, type ByteKey } from '../state/write-layer.js'
 
@@ -137,7 +137,7 @@ export class ConversionSweeper {
     const { db, store, calls, limits } = this.#init
     const [{ version }, goal] = [layer.record, direction === 'forward' ? layer.end : layer.start]
     if (layer.cursor === goal) return
-    const pace = new BackgroundThrottle({ calls, signal, isLagging: () => isCompactionLagging(db) })
+    const pace = new BackgroundThrottle({ calls, signal, isLagging: () => findDatabaseLag(db) })
     const share = (await this.#estimateBytesBefore(layer, layer.end)) / 16
     const roundBytes = Math.min(compactionBytes.max, Math.max(compactionBytes.min, share))
     const isMoving = (): boolean => layer.cursor !== goal && !signal.aborted

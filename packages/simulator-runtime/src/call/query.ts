@@ -103,7 +103,7 @@ export class QueryExecution {
 
   constructor(init: QueryExecutionInit) {
     this.#init = init
-    this.#access = new QueryStateAccess(init.serving.store, init.scope.request.reads)
+    this.#access = new QueryStateAccess(init.serving.store, init.scope.request.reads, error => void this.abort(error))
     this.#scope = this.#newScope()
     void this.#run(init.facade, [])
   }

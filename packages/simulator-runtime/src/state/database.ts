@@ -82,7 +82,7 @@ const newTablesMax = 10
 export type DatabaseLag = boolean | 'queries'
 
 /** Returns whether background work should write less, and why. */
-export function isCompactionLagging(db: StateDatabase): DatabaseLag {
+export function findDatabaseLag(db: StateDatabase): DatabaseLag {
   if (db.isBackgroundAheadOfReaders) return 'queries'
   return Number(db.getProperty('leveldb.num-files-at-level0')) >= newTablesMax
 }

@@ -1,3 +1,4 @@
+import { CallError } from '@instar/formats'
 import type { QueryReadSet } from './read-set.js'
 import type { EntryChunkIterator, StateAccess } from './access.js'
 import { byteKeyToBuffer, WriteLayer, type ByteKey, type ByteKeyRange } from './write-layer.js'
@@ -46,11 +47,14 @@ export class QueryStateAccess extends RevocableAccess implements StateAccess {
   readonly #store: StateStore
   readonly #epoch: SharedReadSnapshot
   readonly #reads: QueryReadSet | undefined
+  readonly #onExpired: ((error: CallError) => void) | undefined
 
-  constructor(store: StateStore, reads?: QueryReadSet) {
+  /** @param onExpired called if a read fails because the query's snapshot has expired. The author's code could hide that error */
+  constructor(store: StateStore, reads?: QueryReadSet, onExpired?: (error: CallError) => void) {
     super()
     this.#reads = reads
     this.#store = store
+    this.#onExpired = onExpired
     this.#epoch = store.acquire()
   }
 
@@ -58,7 +62,11 @@ export class QueryStateAccess extends RevocableAccess implements StateAccess {
     this.assertOpen()
     this.#reads?.keys.add(key)
     const snapshot = this.#epoch.snapshot
-    return this.#store.db.getSync(byteKeyToBuffer(key), snapshot === undefined ? {} : { snapshot })
+    try {
+      return this.#store.db.getSync(byteKeyToBuffer(key), snapshot === undefined ? {} : { snapshot })
+    } catch (error) {
+      this.#rethrow(error)
+    }
   }
 
   write(): void {
@@ -68,13 +76,26 @@ export class QueryStateAccess extends RevocableAccess implements StateAccess {
 
   entries(range: ByteKeyRange, reverse: boolean, limit: number): EntryChunkIterator {
     this.assertOpen()
-    const source = iterateStoredEntries(this.#store.db, range, { reverse, limit, snapshot: this.#epoch.snapshot })
-    return this.guarded(this.#reads?.trackScan(source, range, reverse) ?? source)
+    try {
+      const stored = iterateStoredEntries(this.#store.db, range, { reverse, limit, snapshot: this.#epoch.snapshot })
+      const source: EntryChunkIterator = {
+        next: count => stored.next(count).catch((error: unknown) => this.#rethrow(error)),
+        close: () => stored.close()
+      }
+      return this.guarded(this.#reads?.trackScan(source, range, reverse) ?? source)
+    } catch (error) {
+      this.#rethrow(error)
+    }
   }
 
   /** Releases the query's snapshot of the database. Call this method once, when the query ends. */
   release(): void {
     this.#store.release(this.#epoch)
+  }
+
+  #rethrow(error: unknown): never {
+    if (error instanceof CallError && error.code === 'Busy') this.#onExpired?.(error)
+    throw error
   }
 }
 

@@ -99,7 +99,7 @@ it('get and iterators agree with a model, while slow queries span compactions', 
 const megabyteText = 'x'.repeat(1_000_000)
 const manyIds = Array.from({ length: 80 }, (_, i) => String(i))
 
-it('a query that needs too many old values gets Busy, and all commands succeed', async () => {
+it('a query that needs too many old values gets Busy, even if it catches that error, and all commands succeed', async () => {
   const store = await start([plain])
   const writeAll = async (revision: number): Promise<void> => {
     for (const id of manyIds)
@@ -107,8 +107,10 @@ it('a query that needs too many old values gets Busy, and all commands succeed',
   }
   const readRevision = async (state: StateView) => (await documentsOf(state).get('0'))?.revision
   await writeAll(1)
-  const [reading, idle] = [
+  const [reading, catching, scanning, idle] = [
     await beginQuery(store, readRevision),
+    await beginQuery(store, state => readRevision(state).catch(() => 'absent')),
+    await beginQuery(store, state => Promise.try(() => documentsOf(state).keys().all()).catch(() => [])),
     await beginQuery(store, () => Promise.resolve('ended'))
   ]
   await writeAll(2)
@@ -116,6 +118,7 @@ it('a query that needs too many old values gets Busy, and all commands succeed',
     code: 'Busy',
     message: expect.stringContaining('since this query began') as string
   })
+  for (const hiding of [catching, scanning]) await expect(hiding()).rejects.toMatchObject({ code: 'Busy' })
   expect(await idle()).toBe('ended')
   expect(await store.read(plain, (_, state) => readRevision(state))).toBe(2)
 })
