@@ -110,11 +110,14 @@ function findTemporal(): Constructors {
 }
 
 function toReader(input: AmbientInput): Wrap {
-  return original =>
-    Object.assign(function (this: unknown, ...args: unknown[]) {
+  return original => {
+    function read(this: unknown, ...args: unknown[]): unknown {
       noteRead(input)
       return original.apply(this, args)
-    }, original)
+    }
+    // Copy hidden properties too. One of them tells `promisify` that `generateKeyPair` has two results.
+    return Object.defineProperties(read, Object.getOwnPropertyDescriptors(original))
+  }
 }
 
 /** Wraps an object's own methods that have these names. In `Intl`, some methods are getters that return a bound function. */
