@@ -51,6 +51,8 @@ export const fuzzExemptions: Readonly<Record<string, string>> = {
   'simulator-runtime:decodeText': ownEntry,
   'simulator-runtime:decodeOrderedKey': ownEntry,
   'simulator-runtime:decodeStoredValue': ownEntry,
+  'simulator-runtime:decodeStoredText': ownEntry,
+  'simulator-runtime:parseLiteral': 'the text that formatLiteral has written for a literal type',
   'simulator-runtime:readSameKey': 'returns a stored value without interpreting it',
   'simulator-runtime:verifyEntriesAreReadable': 'passes stored entries to the class; patch.test.ts has unreadable ones',
   'disk:parseWriteBatch': ownLog,

@@ -165,7 +165,7 @@ describe('an upgrade that converts the state', () => {
       return release({ ...module, facts }, publish([[old]]))
     }
     await expect(releaseWith([])).rejects.toThrow(text)
-    const { descriptor } = await releaseWith([change(Old, New, { up: () => ({}), down: () => ({}) })])
+    const { descriptor } = await releaseWith([change(Old, New, {})])
     expect(descriptor.classes).toMatchObject([{ transform: 'entries' }])
   })
 

@@ -13,8 +13,9 @@ import {
 } from '@instar/simulator-runtime/derive'
 import {
   compileCollections,
+  formatIndexPaths,
   inspectValidator,
-  observeNormalisations,
+  listExcess,
   ShapeLinker,
   type CollectionPair,
   type CollectionType,
@@ -54,7 +55,7 @@ export function summarizeCollections(definitions: CollectionDefinitions | undefi
     hashTypes(each),
     each.hasHiddenRules,
     each.indexes.map(formatIndex).sort(),
-    ...observeNormalisations(inspectValidator(each.definition.value)).map(String).sort()
+    ...each.hashNormalisations()
   ])
   const summarize = (type: CollectionType): CollectionSummary => ({
     typeHash: hashTypes(type),
@@ -72,9 +73,8 @@ function hashTypes({ definition: { key, value } }: CollectionType): string {
   return hashJson([key, value].map(each => hashNormalForm(inspectValidator(each))))
 }
 
-function formatIndex({ fields, isUnique }: IndexDefinition): string {
-  const paths = fields.map(path => path.map(({ key, isList }) => (isList ? `${key}[]` : key)).join('.'))
-  return paths.join(', ') + (isUnique ? ' (unique)' : '')
+function formatIndex(index: IndexDefinition): string {
+  return formatIndexPaths(index).join(', ') + (index.isUnique ? ' (unique)' : '')
 }
 
 /** The result of comparing the collections of two classes. */
@@ -127,7 +127,7 @@ function listNewComputedDefaults(
   after: CollectionsSummary | undefined
 ): ContractDifference[] {
   return Object.entries(before?.byName ?? {}).flatMap(([name, old]) => {
-    const fields = (after?.byName[name]?.computedFields ?? []).filter(each => !old.computedFields.includes(each))
+    const fields = listExcess(after?.byName[name]?.computedFields ?? [], old.computedFields)
     return fields.map(field => ({
       path: `collections.${name}`,
       what: `has a new field ${field}, whose default is a time or a random value`,
@@ -139,9 +139,8 @@ function listNewComputedDefaults(
 
 /** Lists the defaults and the options in which the two types of a collection differ. */
 export function listDetailDifferences(pair: CollectionPair): ContractDifference[] {
-  const functions =
-    pair.value.old.kind === 'object' ? 'up: () => ({}), down: () => ({})' : 'up: value => value, down: value => value'
-  const stub = `// This change stores each entry again, with its old defaults\nchange(Old, New, { ${functions} })`
+  const options = pair.value.old.kind === 'object' ? '{}' : '{ up: value => value, down: value => value }'
+  const stub = `// This change stores each entry again, with its old defaults\nchange(Old, New, ${options})`
   return listCollectionTypes([pair])
     .flatMap(root => compareDetails(root, false))
     // The release of a library can decide whether a key may be absent, so the peers check that on their entries.

@@ -2,9 +2,9 @@
 export { countAmbientReads, observeAmbientInputs, trapAmbientInputs } from './ambient/ambient-inputs.js'
 export { compileCollections, type CollectionType } from './collections/collection-type.js'
 export { listDefaults } from './collections/defaults.js'
-export { hasNewNormalisation, observeNormalisations } from './collections/normalisations.js'
-export type { IndexDefinition } from './collections/indexes.js'
-export { compileInPlaceCode } from './conversion/layout.js'
+export { hasNewNormalisation } from './collections/normalisations.js'
+export { formatIndexPaths, type IndexDefinition } from './collections/indexes.js'
+export { compileInPlaceCode, listExcess } from './conversion/layout.js'
 export { observeConverter } from './conversion/purity.js'
 export type { CollectionPair } from './definition/derive/collections.js'
 export { formatTypePath, type TopLevelTypePair } from './definition/derive/differences.js'
@@ -21,6 +21,7 @@ export {
   listUnionOptions,
   mergeConstraints,
   normalisationDescription,
+  parseLiteral,
   type ShapeOfKind,
   type ValidatorShape
 } from './definition/derive/shapes/shape.js'

@@ -1,6 +1,6 @@
 // Values of simple types, on which two validators are likely to disagree. They need not be valid: the validators decide that.
 
-import type { ValidatorShape } from '@instar/simulator-runtime/shapes'
+import { parseLiteral, type ValidatorShape } from '@instar/simulator-runtime/shapes'
 import * as fc from 'fast-check'
 import { sampleArbitrary } from '@instar/check/sample'
 
@@ -91,10 +91,4 @@ function listMatchingStrings(detail: string): string[] {
     // fast-check cannot generate texts for some patterns, such as lookaheads. One of the other strings may still match.
     return []
   }
-}
-
-function parseLiteral(name: string): unknown {
-  if (/^-?\d+n$/.test(name)) return BigInt(name.slice(0, -1))
-  if (/^(".*"|true|false|null)$/s.test(name)) return JSON.parse(name)
-  return name === 'undefined' ? undefined : Number(name)
 }

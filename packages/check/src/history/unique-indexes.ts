@@ -1,7 +1,6 @@
-// A release may add or remove a unique index. Random calls then create duplicates that only one version refuses. That is no defect: the
+// A release may add or remove a unique index, or normalise its field in another way. Random calls then create duplicates that only one version refuses. That is no defect: the
 // index refuses them on purpose, and each peer tests its real data before the switch. So the history just ends there.
 
-import { listIndexDefinitions } from '@instar/simulator-runtime/internal'
 import { collectionsOfVersion, type VersionsUnderTest } from '../versions.js'
 import { isWrongResult, type CheckViolation } from '../violation.js'
 
@@ -12,8 +11,10 @@ export function isCausedByChangedUniqueIndex(lineage: VersionsUnderTest, violati
   if (!texts.some(each => each !== undefined && /ha(s|ve) the same .+ in the unique index /.test(each))) return false
   // Compare the names and not the paths, because a renamed field does not change which entries are duplicates.
   const listUnique = (version: number): string[] =>
-    listIndexDefinitions(collectionsOfVersion(lineage, version)).flatMap(({ name, fields, isUnique }) =>
-      isUnique ? `${name} ${fields.length}` : []
+    [...collectionsOfVersion(lineage, version).values()].flatMap(type =>
+      type.indexes.flatMap(({ name, fields, isUnique }) =>
+        isUnique ? `${name} ${fields.length} ${type.hashNormalisations().join()}` : []
+      )
     )
   return (
     new Set(

@@ -28,6 +28,7 @@ import type { ByteKey } from '../state/write-layer.js'
 import { compileIndex, isSortableShape } from './compile-index.js'
 import { isForeign, TypeDefaults } from './defaults.js'
 import { listRows, type IndexDefinition } from './indexes.js'
+import { observeNormalisations } from './normalisations.js'
 import { decodeOrderedKey, decodeText, encodeOrderedKey, encodeText } from './ordered-key.js'
 import { decodeStoredValue, encodeStoredValue } from './stored-value.js'
 
@@ -59,9 +60,16 @@ export function createEntryValidator(types: CollectionTypes, readEntry: ReadEntr
     const type = types.get(entry.sublevel[0] ?? '')
     const stored = type?.toStoredEntry(entry)
     if (stored === undefined) return readEntry?.(entry)
-    const problem = type?.findProblem(...stored) ?? type?.findInstability(stored[1])
+    const problem = type?.findProblem(...stored) ?? type?.describeMissingComputedDefault(decodeStoredValue(stored[1]))
     if (problem !== undefined) throw new TypeError(problem)
   }
+}
+
+/** Like {@link CollectionType.findInstability}, for a valid entry of any collection. Returns `undefined` for other data. */
+export function findEntryInstability(types: CollectionTypes, entry: MappedEntry): string | undefined {
+  const type = types.get(entry.sublevel[0] ?? '')
+  const [, bytes] = type?.toStoredEntry(entry) ?? []
+  return bytes && type?.findInstability(bytes)
 }
 
 /** The types and the indexes of one collection. */
@@ -77,6 +85,8 @@ export class CollectionType {
   readonly mayNormalise: boolean
   readonly defaults: TypeDefaults
   readonly #value: ValidatorShape
+  /** Whether a part comes from a library that Instar cannot read. A read then runs that part's validator. */
+  readonly #isForeign: boolean
 
   constructor(name: string, definition: CollectionDefinition) {
     assertValidDefinition(name, definition)
@@ -95,12 +105,18 @@ export class CollectionType {
     this.mayNormalise = parts.some(each => isForeign(each) || each.rules?.includes(normalisationDescription))
     this.defaults = new TypeDefaults(value)
     this.#value = value
+    this.#isForeign = parts.some(isForeign)
   }
 
   /** Returns a hash of the two types. It may also change with the release of Instar or of the validator's library. */
   computeFingerprint(): string {
     const types = serialiseContractTypes(toCollectionContract({ entry: this.definition }))
     return sha256Hex(JSON.stringify(types)).slice(0, 16)
+  }
+
+  /** Returns a hash for each normalising part of the value's type. */
+  hashNormalisations(): string[] {
+    return observeNormalisations(this.#value).map(String).sort()
   }
 
   /** Encodes a key, or the beginning of a tuple. It does not run the validator. @throws TypeError */
@@ -126,7 +142,7 @@ export class CollectionType {
     }
   }
 
-  /** Validates an entry, and returns its value as a read would. @throws TypeError */
+  /** Validates an entry, and returns its value as `put` stores it. @throws TypeError */
   parseValue(key: unknown, value: unknown): unknown {
     return keepUndeclaredFields(this.#value, this.#validate(key, value), value)
   }
@@ -156,24 +172,28 @@ export class CollectionType {
   /** Returns why a valid entry would change by itself under this type, or would get wrong rows in an index. Returns `undefined` if neither holds. */
   findInstability(bytes: Buffer): string | undefined {
     const stored = decodeStoredValue(bytes)
-    const computed = this.findMissingComputedField(stored)
-    if (computed !== undefined) return describeMissingComputedField(computed)
+    const computed = this.describeMissingComputedDefault(stored)
+    if (computed !== undefined) return computed
     const [read, rewritten] = [this.defaults.fill(stored), this.normaliseValue(stored)]
-    const changed = findPathOfLostValue(stored, rewritten) ?? findPathOfDifference(read, rewritten)
+    const changed =
+      findPathOfDifference(read, rewritten) ?? (this.#isForeign ? findPathOfLostValue(stored, read) : undefined)
     if (changed !== undefined)
       return `the validator would change value${changed}: convert the stored entries, as instar upgrade draft offers`
     const index =
       read === stored ? undefined : this.indexes.find(each => !hasSameRows(each, bytes, encodeStoredValue(read)))
     return (
-      index && `the index ${index.name} lacks a default of this entry: store the entries again, with \`up\` in a change`
+      index &&
+      `the index ${index.name} lacks a default of this entry: store the entries again, with an empty change of their type`
     )
   }
 
-  /** Returns the name of a field that a value lacks, and that each read would fill with another value. */
-  findMissingComputedField(value: unknown): string | undefined {
-    let missing: string | undefined
-    if (this.defaults.computedFields.length > 0) this.defaults.fill(value, field => (missing ??= field))
-    return missing
+  /** Describes a field that a value lacks, and that each read would fill with another value. Returns `undefined` if there is none. */
+  describeMissingComputedDefault(value: unknown): string | undefined {
+    let field: string | undefined
+    if (this.defaults.computedFields.length > 0) this.defaults.fill(value, missing => (field ??= missing))
+    return (
+      field && `${field} is missing, and its default is a time or a random value: store it with \`added\` in a change`
+    )
   }
 
   /** Returns the stored key and value of an entry that a transform has received, or `undefined` if it belongs to other data. */
@@ -192,11 +212,6 @@ export class CollectionType {
     if (result.issues !== undefined) throw new TypeError(formatFirstIssue(result.issues))
     return result.value
   }
-}
-
-/** Says why an entry must not lack this field. */
-export function describeMissingComputedField(field: string): string {
-  return `${field} is missing, and its default is a time or a random value: store it with \`added\` in a change`
 }
 
 function hasSameRows(index: IndexDefinition, ...values: readonly [Buffer, Buffer]): boolean {

@@ -3,17 +3,10 @@
 
 import { isSameJson } from '@instar/formats'
 import { listLinksRecursively, type ShapeLink } from '../definition/derive/link.js'
-import { findDefault } from '../definition/derive/shapes/defaults.js'
+import { findDefault, listDefaultKeys } from '../definition/derive/shapes/defaults.js'
 import { listShapesRecursively, type ValidatorShape } from '../definition/derive/shapes/shape.js'
 import { keepUndeclaredFields } from '../definition/derive/undeclared-fields.js'
-import {
-  findPartShape,
-  findUnionOption,
-  hasKind,
-  listDeclaredKeys,
-  validateNow,
-  type PlainObject
-} from '../definition/derive/values.js'
+import { findPartShape, findUnionOption, hasKind, validateNow, type PlainObject } from '../definition/derive/values.js'
 import { observeOutcome, varying } from './outcomes.js'
 import { copyStoredValue, decodeStoredText } from './stored-value.js'
 
@@ -30,7 +23,7 @@ const defaultsByShape = new WeakMap<ValidatorShape, readonly PartDefault[]>()
 export function listDefaults(shape: ValidatorShape): readonly PartDefault[] {
   let defaults = defaultsByShape.get(shape)
   if (defaults !== undefined) return defaults
-  defaults = listDeclaredKeys(shape)
+  defaults = listDefaultKeys(shape)
     .filter(key => findDefault(shape, key) !== undefined)
     .map(key => {
       const outcome = observeOutcome(() => findDefault(shape, key))

@@ -106,9 +106,13 @@ export function listRows(
 }
 
 /** Describes a unique index for messages, as in `email in the unique index byEmail`. */
-export function describeUniqueIndex({ name, fields }: IndexDefinition): string {
-  const paths = fields.map(path => path.map(({ key, isList }) => (isList ? `${key}[]` : key)).join('.'))
-  return `${paths.join(' and ')} in the unique index ${name}`
+export function describeUniqueIndex(index: IndexDefinition): string {
+  return `${formatIndexPaths(index).join(' and ')} in the unique index ${index.name}`
+}
+
+/** Returns the paths of an index as its author has written them, such as `watchers[].id`. */
+export function formatIndexPaths({ fields }: IndexDefinition): string[] {
+  return fields.map(path => path.map(({ key, isList }) => (isList ? `${key}[]` : key)).join('.'))
 }
 
 /** Returns the one value at a path, or one value for each item if the path passes through a list. */

@@ -43,5 +43,7 @@ function observeNormalisation(shape: ValidatorShape): string | typeof varying {
     return result?.issues === undefined ? result?.value : undefined
   }
   const outcomes = listSampleValues(shape).map(sample => observeOutcome(() => normalise(sample)))
-  return outcomes.includes(varying) ? varying : sha256Hex(JSON.stringify(outcomes))
+  // A pattern can refuse every sample. The number of normalisations then still shows an added one.
+  const count = shape.rules?.filter(each => each === normalisationDescription).length
+  return outcomes.includes(varying) ? varying : sha256Hex(JSON.stringify([count, outcomes]))
 }

@@ -1,4 +1,4 @@
-import { describeMissingComputedField, type CollectionType } from '../collections/collection-type.js'
+import type { CollectionType } from '../collections/collection-type.js'
 import { encodeFittingPart } from '../collections/collection-view.js'
 import { hasSameDefaults } from '../collections/defaults.js'
 import { decodeStoredValue, encodeForNextReader, encodeStoredValue } from '../collections/stored-value.js'
@@ -92,8 +92,7 @@ export class CollectionConversion {
     const converted = convertAndVerify({ part: 'value', link: this.#link, ...this.#converters }, old.decodeValue(bytes))
     if (!this.#hasAuthorCode && next.defaults.computedFields.length === 0) return
     const read = this.#toNewForm(this.#observeUp(old.decodeValue(bytes)))
-    const missing = next.findMissingComputedField(read)
-    assertNoProblem(missing && describeMissingComputedField(missing))
+    assertNoProblem(next.describeMissingComputedDefault(read))
     // No trap sees a counter.
     if (findPathOfDifference(converted, read) !== undefined) throw createImpurityError('gives another result each time')
   }

@@ -89,7 +89,7 @@ function chooseLayout(
   )
   // A hand-written function declares a collection by naming it. The peer refuses its writes to any other.
   const isNamedByHand = (name: string): boolean => handWritten.some(code => new RegExp(`\\b${name}\\b`).test(code))
-  const staying = pairs.filter(each => !isNamedByHand(each.new) && canConvertInPlace(each))
+  const staying = pairs.filter(each => !isNamedByHand(each.new) && canStay(each))
   const kept = staying.filter(areSameCollections).map(each => each.new)
   const converted = staying.map(each => each.new).filter(name => !kept.includes(name))
   const rebuilt = [...new Set([...types.old.keys(), ...types.new.keys()])].filter(
@@ -99,12 +99,15 @@ function chooseLayout(
 }
 
 /** Whether each entry keeps its key, and its new form depends on nothing but its old form. */
-function canConvertInPlace({ old, new: next, types, keys, value }: CompiledPair): boolean {
+function canStay(pair: CompiledPair): boolean {
+  const { old, new: next, types, keys, value } = pair
   const hasSameKeys = old === next && isIdentity(keys) && types.old.hasTextKeys === types.new.hasTextKeys
-  const hasNewComputedDefault = !isSubset(types.new.defaults.computedFields, types.old.defaults.computedFields)
+  const [before, after] = [types.old.defaults.computedFields, types.new.defaults.computedFields]
   // Without such an index, the new version could store entries for which the old form has no room.
-  const keepsUniqueIndexes = isSubset(listUniqueWidths(types.old), listUniqueWidths(types.new))
-  return hasSameKeys && !hasNewComputedDefault && keepsUniqueIndexes && isPureConversion(value)
+  const keepsUniqueIndexes = listExcess(listUniqueWidths(types.old), listUniqueWidths(types.new)).length === 0
+  if (!hasSameKeys || listExcess(after, before).length > 0 || !keepsUniqueIndexes) return false
+  // Entries that keep their bytes are not normalised again, so no code of the author runs for them.
+  return (isIdentity(pair.values) && hasSameDefaults(value)) || isPureConversion(value)
 }
 
 /** Lists the new indexes whose rows an old index already has, each with the id of that old index. */
@@ -120,10 +123,10 @@ function listUniqueWidths({ indexes }: CollectionType): number[] {
   return indexes.filter(each => each.isUnique).map(each => each.fields.length)
 }
 
-/** Whether each item occurs in `all` at least as often as in `some`. */
-function isSubset<T>(some: readonly T[], all: readonly T[]): boolean {
+/** Lists the items that occur more often in `some` than in `others`. */
+export function listExcess<T>(some: readonly T[], others: readonly T[]): T[] {
   const count = (list: readonly T[], item: T): number => list.filter(each => each === item).length
-  return some.every(item => count(some, item) <= count(all, item))
+  return [...new Set(some)].filter(item => count(some, item) > count(others, item))
 }
 
 /** Whether both versions accept and read the same entries, and have the same indexes. Rules in code are equal only in the same validator. */

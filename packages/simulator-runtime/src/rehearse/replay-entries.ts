@@ -4,6 +4,7 @@ import { formatStateKey } from '../build/entry-converter.js'
 import { LazyStateEntry } from '../build/state-mapping.js'
 import type { FacadeCode } from '../code/facade.js'
 import { mapKeySpacesToCode, type LoadedCode } from '../code/load-code.js'
+import { findEntryInstability } from '../collections/collection-type.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
 import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import { toPrefixKeyRange } from '../state/view.js'
@@ -76,13 +77,13 @@ async function* listInOrder(db: StateDatabase, ranges: readonly ByteKeyRange[]) 
 }
 
 /**
- * Passes an entry to the author's `readEntry` function, and returns the error message if that function throws. Returns `undefined` if the
- * entry is accepted, or if there is no such function.
+ * Passes an entry to the author's `readEntry` function, and returns the error message if that function throws. An entry of a
+ * collection must also be one that its type would not change. Returns `undefined` if the entry is accepted.
  */
 async function validateEntry(facade: FacadeCode | undefined, entry: LazyStateEntry): Promise<string | undefined> {
   try {
     await facade?.readEntry?.(entry)
-    return undefined
+    return facade && findEntryInstability(facade.collections, entry)
   } catch (error) {
     return messageOf(error)
   }

@@ -18,6 +18,7 @@ import {
 import { defineStore, startStore } from '../fixtures/collections.js'
 
 const text = z.string()
+const Diary = z.object({ notes: z.array(text) })
 const compile = (definition: CollectionDefinitions[string]) => compileCollections({ any: definition }).get('any')!
 const toBytes = (value: unknown) => Buffer.from(JSON.stringify(value))
 const today = () => Math.floor(Date.now() / 86_400_000)
@@ -26,8 +27,6 @@ const today = () => Math.floor(Date.now() / 86_400_000)
 const hide = (validator: z.ZodType) => ({ '~standard': { ...validator['~standard'], vendor: 'other' } })
 
 describe('a read', () => {
-  const Diary = z.object({ notes: z.array(text) })
-
   it.each([
     ['zod', z.object({ diary: Diary.default({ notes: [] }) })],
     ['valibot', v.object({ diary: v.optional(v.any(), { notes: [] }) })],
@@ -40,24 +39,41 @@ describe('a read', () => {
     expect([read(), users.parseValue('a', {})]).toEqual([{ diary: { notes: [] } }, { diary: { notes: [] } }])
   })
 
+  it.each([
+    ['a record', z.record(z.enum(['a', 'b']), z.int().default(0)), { a: 1 }, { a: 1, b: 0 }],
+    ['a partial record', z.partialRecord(z.enum(['a', 'b']), z.int().optional()), { a: 1 }, { a: 1 }],
+    ['a tuple of zod', z.tuple([text, z.int().default(2)]), ['a'], ['a', 2]],
+    ['a tuple of arktype', type(['string', 'number = 2']), ['a'], ['a', 2]],
+    ['an exactly optional field', v.object({ a: v.exactOptional(v.string(), 'x') }), {}, { a: 'x' }],
+    ['another default', type({ a: [{ b: 'string = "x"' }, '=', () => ({})] }), {}, { a: { b: 'x' } }]
+  ])('fills in the defaults of %s, as its validator does', (_, Value, stored, read) => {
+    const values = compile(collection(text, Value as never))
+    expect([values.decodeValue(toBytes(stored)), values.findInstability(toBytes(stored))]).toEqual([read, undefined])
+  })
+
   it('fills in a default, and normalises nothing', () => {
     const users = compile(collection(text, z.object({ email: text.toLowerCase(), logins: z.int().default(0) })))
     expect(users.decodeValue(toBytes({ email: 'Ada@x' }))).toEqual({ email: 'Ada@x', logins: 0 })
   })
 })
 
-it('a method that changes the default of its argument changes no later argument, and no entry', async () => {
-  const User = z.object({ diary: z.object({ notes: z.array(text) }).default({ notes: [] }) })
-  const contract = defineContract('Users', { note: command(z.tuple([User, text]), z.array(text)) })
+it.each([
+  ['a default', z.object({ diary: Diary.default({ notes: [] }) })],
+  ['an asynchronous default', z.object({ diary: Diary.default({ notes: [] }).refine(() => Promise.resolve(true)) })],
+  ['the default of a record', z.record(z.enum(['diary']), Diary.default({ notes: [] }))],
+  ['a fallback', v.object({ diary: v.fallback(v.object({ notes: v.array(v.string()) }), { notes: [] }) })]
+])('a method that changes %s in its argument changes no later argument', async (_, User) => {
+  const input = '_zod' in User ? z.tuple([User, text]) : v.tuple([User, v.string()])
   class Users {
-    note({ diary }: z.infer<typeof User>, note: string): string[] {
+    note({ diary }: { diary: z.infer<typeof Diary> }, note: string): string[] {
       diary.notes.push(note)
       return diary.notes
     }
   }
-  const { object } = await startStore([defineClass(contract, Users)])
+  const contract = defineContract('Users', { note: command(input, z.array(text)) })
+  const { object } = await startStore([defineClass(contract, Users as never)])
   await object.call(1, 'note', [{}, 'secret'])
-  expect([await object.call(1, 'note', [{}, 'own']), User.parse({})]).toEqual([['own'], { diary: { notes: [] } }])
+  expect(await object.call(1, 'note', [{}, 'own'])).toEqual(['own'])
 })
 
 describe('a write', () => {
@@ -195,10 +211,27 @@ describe('through upgrades', () => {
     expect(await readAside()).toEqual({})
   })
 
+  it('a normalisation that stamps each write stops no upgrade', async () => {
+    const Stamped = Titled.extend({ count: z.int() }).overwrite(doc => ({ ...doc, count: doc.count + 1 }))
+    const [from, to] = [docsOf(Stamped), defineStore({ papers: collection(text, Stamped) })]
+    const moving = defineUpgrade({
+      from,
+      to,
+      changes: [],
+      collections: { docs: { up: (key, doc, { newCollections }) => newCollections.papers.put(key, doc) } }
+    })
+    const { object, write } = await startStore([from, docsOf(Stamped), moving])
+    await write(from, ({ docs }) => docs.put('a', { title: 'a', count: 0 }))
+    expect((await (await object.rehearse(2)).run()).replayed?.refused).toBeUndefined()
+    await object.upgrade()
+    await object.commit()
+    expect((await (await object.rehearse(3)).run()).after.entries).toBe(1)
+  })
+
   it('a new normalisation stops a patch at the entries that it would change, and a change converts them', async () => {
     const Lower = z.object({ title: text.toLowerCase() })
     const v2 = docsOf(Lower)
-    const rewrite = change(Titled, Lower, { up: () => ({}), down: () => ({}), loses: { title: 'its case' } })
+    const rewrite = change(Titled, Lower, { loses: { title: 'its case' } })
     const start = async (next: typeof v2 | ReturnType<typeof defineUpgrade>) => {
       const store = await startStore([v1, next])
       await store.write(v1, ({ docs }) => Promise.all(['Ada', 'bob'].map(title => docs.put(title, { title }))))

@@ -1,6 +1,8 @@
 import { randomUUID } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
 import * as z from 'zod'
+import { listSampleValues } from '../../src/collections/sample-values.js'
+import { inspectValidator } from '../../src/definition/derive/shapes/inspect.js'
 import { compileInPlaceCode } from '../../src/conversion/layout.js'
 import { change, collection, defineUpgrade, type Change, type CollectionDefinitions } from '../../src/index.js'
 import { defineStore } from '../fixtures/collections.js'
@@ -57,6 +59,25 @@ describe('a derived upgrade', () => {
   it('converts in place if a converter only has a word such as `random` in its code', () => {
     const up = ({ title }: { title: string }) => ({ name: title === 'random' ? 'now()' : title })
     expect(compileNotes(change(Old, New, { up, down }))?.layout.converted).toEqual(['notes'])
+  })
+
+  it('keeps an unchanged collection whose normalisation uses the locale', () => {
+    const names = collection(
+      text,
+      z.array(text).overwrite(all => all.toSorted((a, b) => a.localeCompare(b)))
+    )
+    expect(compile({ names }, { names }, [])?.layout.kept).toContain('names')
+  })
+
+  it('gives a converter only small samples, and numbers within their bounds', () => {
+    const Filter: z.ZodType = z.lazy(() =>
+      z.object(Object.fromEntries([...'abcdefghijk'].map(key => [key, z.array(Filter)])))
+    )
+    const samples = listSampleValues(inspectValidator(z.object({ seats: z.int().min(3).max(8), Filter }))) as Array<{
+      seats: number
+    }>
+    expect(new Set(samples.map(each => each.seats))).toEqual(new Set([3, 8]))
+    expect(Math.max(...samples.map(each => JSON.stringify(each).length))).toBeLessThan(10_000)
   })
 
   it('keeps the layout that a conversion has recorded', () => {

@@ -237,28 +237,38 @@ it('needs no upgrade to adopt a sublevel, or to add an index', () => {
   expect(draft(keeping({ tasks: plain }), keeping({ tasks: indexed })).isNeeded).toBe(false)
 })
 
-const [name, loss] = [z.string(), "'its form before the normalization'"]
-const rewriting = 'up: () => ({}), down: () => ({})'
+const name = z.string()
 
 it.each([
-  ['another default', z.object({ name: name.default('a') }), z.object({ name: name.default('b') }), rewriting],
+  ['another default', z.object({ name: name.default('a') }), z.object({ name: name.default('b') }), '{}'],
   [
     'a new normalisation',
     z.object({ name }),
     z.object({ name: name.trim() }),
-    `${rewriting}, loses: { name: ${loss} }`
+    `{ loses: { name: 'the original form of each name' } }`
   ],
   [
     'another normalisation',
     z.object({ names: z.array(name.trim()) }),
     z.object({ names: z.array(name.toLowerCase()) }),
-    `${rewriting}, loses: { names: ${loss} }`
+    `{ loses: { names: 'the original form of each names' } }`
   ],
-  ['a normalised value', z.string(), name.trim(), `up: value => value, down: value => value, loses: ${loss}`]
+  [
+    'a normalised value',
+    z.string(),
+    name.trim(),
+    `{ up: value => value, down: value => value, loses: 'the original form of each value' }`
+  ],
+  [
+    'a normalisation before a pattern',
+    z.object({ name: name.trim().regex(/^x$/) }),
+    z.object({ name: name.trim().toLowerCase().regex(/^x$/) }),
+    `{ loses: { name: 'the original form of each name' } }`
+  ]
 ])('offers to store the entries again for %s', (_, Old, New, options) => {
   const [old, next] = [Old, New].map(Value => keeping({ users: collection(z.string(), Value) }, { Value }))
   const { text, isNeeded, run } = draft(old!, next!)
-  expect([text, isNeeded]).toEqual([expect.stringContaining(`change(V1.Value, V2.Value, { ${options} })`), true])
+  expect([text, isNeeded]).toEqual([expect.stringContaining(`change(V1.Value, V2.Value, ${options})`), true])
   expect(() => run()).not.toThrow()
 })
 

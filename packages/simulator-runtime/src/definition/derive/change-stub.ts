@@ -2,12 +2,12 @@
 
 import {
   findObjectShapesConvertedByField,
+  isNormalisationNote,
   listLinksRecursively,
   type OldAndNew,
-  type ShapeDifference,
   type ShapeLink
 } from './link.js'
-import { formatShape, normalisationDescription, type ValidatorShape } from './shapes/shape.js'
+import { formatShape, type ValidatorShape } from './shapes/shape.js'
 
 /** A type whose differences no `change(…)` covers yet. */
 export interface UnexplainedType {
@@ -33,13 +33,17 @@ export function writeChangeOptions(
   gap: (type: ValidatorShape) => string
 ): string[] {
   const objects = findObjectShapesConvertedByField(link)
-  const loss = "'its form before the normalization'"
+  const describeLoss = (name: string): string => toStringLiteral(`the original form of each ${name}`)
   if (fields === undefined || objects === undefined) {
     const isSameType = listLinksRecursively(link).every(each => each.notes.every(isNormalisationNote))
     const [up, down] = isSameType ? ['value', 'value'] : [gap(link.new), gap(link.old)]
-    return [`up: value => ${up}`, `down: value => ${down}`, ...(normalised === 'all' ? [`loses: ${loss}`] : [])]
+    return [
+      `up: value => ${up}`,
+      `down: value => ${down}`,
+      ...(normalised === 'all' ? [`loses: ${describeLoss('value')}`] : [])
+    ]
   }
-  const losses = normalised === 'all' ? [] : normalised.map(key => `${toPropertyName(key)}: ${loss}`)
+  const losses = normalised === 'all' ? [] : normalised.map(key => `${toPropertyName(key)}: ${describeLoss(key)}`)
   const renamed = guessRenamedFields(link, fields)
   const olds = fields.old.filter(key => !renamed.has(key))
   const news = fields.new.filter(key => ![...renamed.values()].includes(key))
@@ -59,11 +63,6 @@ export function writeChangeOptions(
         : []),
     ...(losses.length === 0 ? [] : [`loses: { ${losses.join(', ')} }`])
   ]
-}
-
-/** Whether a difference is only a normalisation that one of the two types lacks. */
-export function isNormalisationNote({ what }: ShapeDifference): boolean {
-  return what.endsWith(`(${normalisationDescription})`)
 }
 
 /** Pairs a field that is gone with a new field, if no other such field has the same type. Required new fields have priority over optional ones. */

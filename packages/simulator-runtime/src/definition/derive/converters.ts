@@ -6,6 +6,7 @@ import { Disallowed } from '../call-refusal.js'
 import type { Convert } from '../change.js'
 import {
   findObjectShapesConvertedByField,
+  isEmptyChange,
   isSameValidator,
   listLinksRecursively,
   type NestedShapeLink,
@@ -74,7 +75,9 @@ export class ConverterCompiler {
     // Register a forwarding function first, because a recursive type refers to its own converter before that converter has been compiled.
     compiled.set(link, value => converter(value))
     const links = listLinksRecursively(link)
-    const created = links.some(changesValues) ? this.#create(link, direction) : identityConverter
+    const created = links.some(each => changesValues(each, this.#keepsUndeclared))
+      ? this.#create(link, direction)
+      : identityConverter
     const mayBeEncoded = this.#refusesEncoded && isTransforming(link) && links.some(each => each.change !== undefined)
     const converter = mayBeEncoded ? refuseEncodedValues(link[sides[direction][0]], created) : created
     compiled.set(link, converter)
@@ -191,8 +194,9 @@ export class ConverterCompiler {
 }
 
 /** Whether values need conversion at this level of the type. Differences in nested types are ignored. */
-function changesValues({ old, new: next, change, notes }: ShapeLink): boolean {
-  return change !== undefined || notes.some(each => each.step !== undefined) || old.isStrict !== next.isStrict
+function changesValues({ old, new: next, change, notes }: ShapeLink, isStored: boolean): boolean {
+  const isChanged = change !== undefined && (isStored || !isEmptyChange(change))
+  return isChanged || notes.some(each => each.step !== undefined) || old.isStrict !== next.isStrict
 }
 
 function isTransforming(link: ShapeLink): boolean {

@@ -7,6 +7,8 @@ import type { ConversionDirection } from './converters.js'
 import {
   findObjectShapesConvertedByField,
   findTypeInUnion,
+  isEmptyChange,
+  isNormalisationNote,
   listLinksRecursively,
   ShapeLinker,
   type OldAndNew,
@@ -75,8 +77,8 @@ export function compareTopLevelTypes(
   roots: readonly TopLevelTypePair[],
   changes: readonly TypeChange[]
 ): ContractTypeComparison {
-  const sameShapeChanges = changes.filter(each =>
-    listLinksRecursively(new ShapeLinker().link(each.old, each.new)).every(hasSameShape)
+  const sameShapeChanges = changes.filter(
+    each => !isEmptyChange(each) && listLinksRecursively(new ShapeLinker().link(each.old, each.new)).every(hasSameShape)
   )
   const additions = new Map<ShapeDifference, string>()
   const unexplained: Finding[] = []
@@ -164,14 +166,15 @@ function describeAddition({ kind, field }: ShapeDifference): string {
  */
 function collectFindings(root: TopLevelTypePair, sameShapeChanges: readonly TypeChange[]): Finding[] {
   const findings: Finding[] = []
-  const visited = { open: new Set<ShapeLink>(), covered: new Set<ShapeLink>() }
+  const visited = { open: new Set<ShapeLink>(), changed: new Set<ShapeLink>(), covered: new Set<ShapeLink>() }
   const toPath = (steps: string): string => formatTypePath(root, steps)
 
   /**
    * @param isCovered true if an enclosing type has an `up` function, which may convert these values. Incompatible types are still reported
    *   if that function does not return the field
+   * @param isChanged true if this type or an enclosing one has a change. A normalisation then needs no function, because the validator applies it
    */
-  function visit(link: ShapeLink, steps: string, outer: Owner, isCovered: boolean): void {
+  function visit(link: ShapeLink, steps: string, outer: Owner, isCovered: boolean, isChanged: boolean): void {
     if (isCovered && listUnionOptions(link.old).filter(each => each.kind !== 'literal').length > 1) return
     const isComputed = probeConverters(link)
     const ownerFor = (field: Owner['field']): Owner => (field ? { link, path: toPath(steps), field } : outer)
@@ -179,15 +182,20 @@ function collectFindings(root: TopLevelTypePair, sameShapeChanges: readonly Type
     const ownField = findObjectShapesConvertedByField(link) && {}
     const covers = isCovered || link.change?.up !== undefined
     for (const note of [...link.notes, ...findPartlyAppliedChanges(link, sameShapeChanges)])
-      if (!isComputed(note.field) && (!covers || note.kind === 'mismatch' || note.kind === 'added'))
+      if (
+        !isComputed(note.field) &&
+        !(isChanged && isNormalisationNote(note)) &&
+        (!covers || note.kind === 'mismatch' || note.kind === 'added')
+      )
         findings.push({ note, path: toPath(steps + (note.step ?? '')), owner: ownerFor(note.field ?? ownField), root })
-    const seen = isCovered ? visited.covered : visited.open
+    const seen = isCovered ? visited.covered : isChanged ? visited.changed : visited.open
     if (seen.has(link)) return
     seen.add(link)
     for (const { link: nested, step, field } of link.parts)
-      if (!isComputed(field) && !isNullishShape(nested.old)) visit(nested, steps + step, ownerFor(field), covers)
+      if (!isComputed(field) && !isNullishShape(nested.old))
+        visit(nested, steps + step, ownerFor(field), covers, isChanged || nested.change !== undefined)
   }
-  visit(root.link, '', { link: root.link, path: toPath('') }, false)
+  visit(root.link, '', { link: root.link, path: toPath('') }, false, root.link.change !== undefined)
   return findings
 }
 

@@ -301,15 +301,17 @@ function writeChange(type: UnexplainedType, names: OldAndNew<ValidatorNames>): s
       ? ['// If the old and the new fields are unrelated, use `removed` and `added` instead.']
       : []),
     ...(option.startsWith('added') ? ['// Old entries and the calls of old callers get these values.'] : []),
-    ...(option === 'up: () => ({})'
-      ? ['// This stores each entry again, with the defaults that its readers have seen.']
-      : []),
     option
   ])
   const [old, next] = [nameOf(link, 'old', names), nameOf(link, 'new', names)]
   const isNamed = [old, next].every(each => /^\w+\.\w+$/.test(each))
   const kind = findObjectShapesConvertedByField(link) === undefined ? 'value' : 'object'
-  return [...(isNamed ? [] : [`// The ${kind} at ${path}`]), ...writeBlock(`change(${old}, ${next}, {`, options, '})')]
+  const isRewrite = options.flat().every(each => each.startsWith('loses'))
+  return [
+    ...(isNamed ? [] : [`// The ${kind} at ${path}`]),
+    ...(isRewrite ? ['// This stores each entry again. It keeps the defaults that its readers have seen.'] : []),
+    ...writeBlock(`change(${old}, ${next}, {`, options, '})')
+  ]
 }
 
 function writeMethodsByHand(role: 'past' | 'future', methods: readonly string[]): string[] {

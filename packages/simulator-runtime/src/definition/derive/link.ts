@@ -68,6 +68,8 @@ export interface ShapeDifference {
    * still keep the same contract.
    */
   readonly isInCode?: boolean
+  /** The description of the rule, if only one of the two shapes has it. */
+  readonly rule?: string
   /** Set if the two types have different revisions. They may accept the same values, but those values have different meanings. */
   readonly isRevision?: true
   /** The name of the affected field, if only the old or only the new shape has that field. */
@@ -232,6 +234,16 @@ export function resolveNameInNewVersion(renamed: Readonly<Record<string, string>
   return Object.values(renamed).includes(name) ? undefined : name
 }
 
+/** Whether a change computes and moves nothing. It only stores the entries of its type again, and leaves calls as they are. */
+export function isEmptyChange({ up, renamed, added, removed }: Change): boolean {
+  return (up ?? renamed ?? added ?? removed) === undefined
+}
+
+/** Whether a difference is only a normalisation that one of the two types lacks. */
+export function isNormalisationNote({ rule }: ShapeDifference): boolean {
+  return rule === normalisationDescription
+}
+
 /** Lists these links and all links nested in them, without duplicates. */
 export function listLinksRecursively(...roots: ShapeLink[]): ShapeLink[] {
   const found = new Set(roots)
@@ -340,8 +352,8 @@ function compareConstraints(old: ShapeConstraints, next: ShapeConstraints): Shap
     rules.filter(each => !isRevisionRule(each) && !other.rules?.includes(each))
   const isInCode = (rule: string): boolean => rule === customConditionDescription || rule === normalisationDescription
   for (const rule of onlyIn(next, old))
-    notes.push({ kind: 'narrower', what: `has a new rule (${rule})`, isInCode: isInCode(rule) })
+    notes.push({ kind: 'narrower', what: `has a new rule (${rule})`, rule, isInCode: isInCode(rule) })
   for (const rule of onlyIn(old, next))
-    notes.push({ kind: 'wider', what: `has lost a rule (${rule})`, isInCode: isInCode(rule) })
+    notes.push({ kind: 'wider', what: `has lost a rule (${rule})`, rule, isInCode: isInCode(rule) })
   return notes
 }

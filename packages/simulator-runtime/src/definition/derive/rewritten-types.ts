@@ -1,9 +1,9 @@
 // A collection can need a conversion although its two types have the same structure, because a default, an option or a normalisation differs.
 // The draft then offers a change that only stores each entry again.
 
-import { isNormalisationNote, type UnexplainedType } from './change-stub.js'
+import type { UnexplainedType } from './change-stub.js'
 import type { CollectionPair } from './collections.js'
-import { findObjectShapesConvertedByField, listLinksRecursively, type ShapeLink } from './link.js'
+import { findObjectShapesConvertedByField, isNormalisationNote, listLinksRecursively, type ShapeLink } from './link.js'
 
 /** Finds the differences that shapes do not show. That needs the real validators, so only the build can do it. */
 export interface HiddenDifferences {
@@ -23,13 +23,15 @@ export function addRewrittenTypes(
   for (const pair of pairs) {
     const find = (link: ShapeLink): UnexplainedType => {
       const fields = findObjectShapesConvertedByField(link) && { old: [], new: [] }
-      return types.get(link) ?? { link, path: `collections.${pair.old}`, methods: [], fields, hasOtherRules: true }
+      return types.get(link) ?? { link, path: `collections.${pair.old}`, methods: [], fields, hasOtherRules: false }
     }
     for (const link of listNormalisedTypes(pair.value, hidden)) types.set(link, withNormalisation(find(link), hidden))
     const isConverted = listLinksRecursively(pair.value).some(
       link => types.has(link) || link.notes.some(each => each.step !== undefined)
     )
-    if (!isConverted && hidden.hasOtherDetails(pair)) types.set(pair.value, find(pair.value))
+    // A change of any part stores the whole entry again. Only that of an object needs no functions.
+    const part = listLinksRecursively(pair.value).find(link => link.parts.some(each => each.field)) ?? pair.value
+    if (!isConverted && hidden.hasOtherDetails(pair)) types.set(part, find(part))
   }
   return [...types.values()]
 }
@@ -57,5 +59,5 @@ function withNormalisation(type: UnexplainedType, hidden: HiddenDifferences): Un
   const others = (side: 'old' | 'new') =>
     fields[side].filter(key => !automatic.some(each => each.field?.[side] === key))
   const normalised = parts.flatMap(each => each.field?.old ?? [])
-  return { ...type, fields: { old: others('old'), new: others('new') }, hasOtherRules: true, normalised }
+  return { ...type, fields: { old: others('old'), new: others('new') }, normalised }
 }

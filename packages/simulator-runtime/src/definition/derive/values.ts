@@ -112,11 +112,6 @@ export function listParts(shape: ValidatorShape, value: unknown): Array<[string,
   ]
 }
 
-/** Lists the names of an object's fields, or the positions of a tuple's items. */
-export function listDeclaredKeys(shape: ValidatorShape): string[] {
-  return Object.keys(shape.kind === 'object' ? shape.fields : shape.kind === 'list' ? shape.items : {})
-}
-
 /** Returns the shape of one field of an object, or of one item of a list. Returns `undefined` if the type does not declare it. */
 export function findPartShape(shape: ValidatorShape, key: string): ValidatorShape | undefined {
   if (shape.kind === 'list') return shape.items[Number(key)] ?? shape.rest

@@ -87,6 +87,13 @@ export function formatLiteral(value: unknown): string {
   return typeof value === 'bigint' ? `${value}n` : String(value)
 }
 
+/** Reverses {@link formatLiteral}. */
+export function parseLiteral(name: string): unknown {
+  if (/^-?\d+n$/.test(name)) return BigInt(name.slice(0, -1))
+  if (/^(".*"|true|false|null)$/s.test(name)) return JSON.parse(name)
+  return name === 'undefined' ? undefined : Number(name)
+}
+
 /** Returns the shape that accepts the values of any option. */
 export function unionShape(...options: ValidatorShape[]): ValidatorShape {
   return { kind: 'union', options }
