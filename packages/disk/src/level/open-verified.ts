@@ -5,7 +5,7 @@ import { computeBackoffMs, errorCodeOf, ignoreMissingFile, InstarError } from '@
 import type { Level } from 'level'
 import { syncPath } from '../durable-file.js'
 import { type LoggedWriteBatch, parseWriteBatch, readLevelLogRecords } from './log.js'
-import { type DamageErrorFactory, type LevelManifest, readLevelManifest } from './manifest.js'
+import { type DamageErrorFactory, type LevelManifest, type NamedLevelManifest, readLevelManifest } from './manifest.js'
 import { noteAsRepaired } from './repair-note.js'
 import { applyRepair, createChangedDatabaseError, planRepair } from './repair.js'
 import { findLastSequenceInTable, type TableVerifier } from './table.js'
@@ -68,8 +68,7 @@ async function assertOrdinaryFiles(directory: string, damaged: DamageErrorFactor
 /** Reads LevelDB's log and then opens the database. Each attempt reads the log again, because another process may have written to it. */
 async function attemptOpen<K, V>({ directory, make, damaged }: OpenVerifiedDatabaseInit<K, V>): Promise<Level<K, V>> {
   await undoUnfinishedCreation(directory)
-  const before = await readLevelManifest(directory, damaged)
-  const { batches, afterGap } = await readUnflushedWrites(directory, damaged)
+  const { manifest: before, batches, afterGap } = await readUnflushedWrites(directory, damaged)
   // Rename the logs that follow a gap. Otherwise LevelDB would replay them, and apply their writes although earlier writes are lost.
   for (const path of afterGap.toReversed()) {
     await rename(path, `${path}.after-gap`).catch(ignoreMissingFile)
@@ -84,7 +83,7 @@ async function attemptOpen<K, V>({ directory, make, damaged }: OpenVerifiedDatab
     // The repair would undo what another process has written since the scan.
     if (repair !== undefined && (manifest?.lastSequence ?? 0) > repair.sequence)
       throw createChangedDatabaseError(directory)
-    await replaySkippedBatches(binary, directory, batches, damaged)
+    await replaySkippedBatches(binary, manifest, batches)
     if (repair !== undefined && repair.deleted.length + repair.present.length > 0) {
       await applyRepair(binary, repair)
       await syncLevelLogs(db)
@@ -123,6 +122,8 @@ export type BinaryLevelDatabase = Level<Buffer, Buffer>
 
 /** The writes that are in the logs of a database, but not in its tables. */
 export interface UnflushedWrites {
+  /** The manifest that names these logs. It was read before them. */
+  readonly manifest: NamedLevelManifest | undefined
   /** The batches that precede the first lost batch, oldest first. */
   readonly batches: readonly LoggedWriteBatch[]
   /**
@@ -151,7 +152,7 @@ async function readLogs(directory: string, damaged: DamageErrorFactory): Promise
   const names = await readdir(directory).catch(ignoreMissingFile)
   const manifest = await readLevelManifest(directory, damaged)
   const batches: LoggedWriteBatch[] = []
-  if (names === undefined || manifest === undefined) return { batches, afterGap: [] }
+  if (names === undefined || manifest === undefined) return { manifest, batches, afterGap: [] }
   const logs = listLiveLogs(names, manifest).map(name => join(directory, name))
   for (const [index, path] of logs.entries()) {
     const { records, end, endsAt } = readLevelLogRecords(await readFile(path))
@@ -161,13 +162,13 @@ async function readLogs(directory: string, damaged: DamageErrorFactory): Promise
       const next = nextSequence(batches)
       const followsLog = index > 0 && record === records[0]
       if (followsLog && batch.sequence > (next ?? (await findFirstLoggedSequence(directory, manifest))))
-        return { batches, afterGap: logs.slice(index) }
+        return { manifest, batches, afterGap: logs.slice(index) }
       if (next !== undefined && batch.sequence !== next)
         throw damaged(path, `operation ${batch.sequence} follows where ${next} is expected`)
       batches.push(batch)
     }
   }
-  return { batches, afterGap: [] }
+  return { manifest, batches, afterGap: [] }
 }
 
 /**
@@ -185,19 +186,18 @@ async function findFirstLoggedSequence(
 /**
  * Checks that the open database contains `batches`, which were read from its log before it was opened. Replays the batches if any are
  * missing.
+ * @param manifest the manifest of the open database
  * @returns whether LevelDB had skipped some of the batches
  */
 export async function replaySkippedBatches(
   db: BinaryLevelDatabase,
-  directory: string,
-  batches: readonly LoggedWriteBatch[],
-  damaged: DamageErrorFactory
+  manifest: LevelManifest | undefined,
+  batches: readonly LoggedWriteBatch[]
 ): Promise<boolean> {
   const next = nextSequence(batches)
   if (next === undefined) return false
   // LevelDB skipped nothing if the manifest's last sequence number is at least that of the last batch. The manifest's number can be higher
   // if another process has written in the meantime.
-  const manifest = await readLevelManifest(directory, damaged)
   if (manifest === undefined || manifest.lastSequence >= next - 1) return false
   // Replay all batches. Replaying a batch that LevelDB has already applied is harmless.
   const asStored = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const

@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { readLevelManifest } from '../../src/level/manifest.js'
 import { createStateDamagedError, flushLogToTable, openDatabase } from './database.js'
 import { readUnflushedWrites, replaySkippedBatches } from '../../src/level/open-verified.js'
 
@@ -116,7 +117,7 @@ describe('the log of a state', () => {
     await truncate(log, 60_000)
     const db = new Level<Buffer, Buffer>(state, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
     await db.open()
-    expect(await replaySkippedBatches(db, state, batches, createStateDamagedError)).toBe(true)
+    expect(await replaySkippedBatches(db, await readLevelManifest(state, createStateDamagedError), batches)).toBe(true)
     await db.close()
     expect(await held()).toBe(batchesCount)
   })
@@ -126,7 +127,7 @@ describe('the log of a state', () => {
     const batches = (await readUnflushedWrites(state, createStateDamagedError)).batches.slice(0, 20)
     const db = new Level<Buffer, Buffer>(state, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
     await db.open()
-    expect(await replaySkippedBatches(db, state, batches, createStateDamagedError)).toBe(false)
+    expect(await replaySkippedBatches(db, await readLevelManifest(state, createStateDamagedError), batches)).toBe(false)
     await db.close()
     expect(await held()).toBe(batchesCount)
   })

@@ -139,21 +139,33 @@ export function hasKind(shape: ValidatorShape, value: unknown): boolean {
   }
 }
 
-const optionsByUnion = /* @__PURE__ */ new WeakMap<ValidatorShape, ReturnType<typeof listTaggedOptions>>()
+interface TaggedOption {
+  readonly option: ValidatorShape
+  readonly tags: ReturnType<typeof listDiscriminatorFields>
+}
+
+const optionsByUnion = /* @__PURE__ */ new WeakMap<ValidatorShape, readonly TaggedOption[]>()
 
 /** Finds the option of a union to which a value belongs. It runs the validators only if the value's kind and discriminator fields leave several options. */
 export function findUnionOption(shape: ValidatorShape, value: unknown): ValidatorShape | undefined {
   let options = optionsByUnion.get(shape)
   if (options === undefined) optionsByUnion.set(shape, (options = listTaggedOptions(shape)))
-  const candidates = options.filter(
-    ({ option, tags }) =>
-      hasKind(option, value) && tags.every(([key, tag]) => hasKind(tag, (value as PlainObject)[key]))
-  )
-  if (candidates.length <= 1) return candidates[0]?.option
-  return candidates.find(({ option }) => isValidSync(option, value))?.option
+  // This runs for each optional part of each read, and most unions leave one candidate.
+  let found: ValidatorShape | undefined
+  for (const each of options) {
+    if (!mayBelongTo(each, value)) continue
+    if (found !== undefined)
+      return options.find(one => mayBelongTo(one, value) && isValidSync(one.option, value))?.option
+    found = each.option
+  }
+  return found
 }
 
-function listTaggedOptions(shape: ValidatorShape) {
+function mayBelongTo({ option, tags }: TaggedOption, value: unknown): boolean {
+  return hasKind(option, value) && tags.every(([key, tag]) => hasKind(tag, (value as PlainObject)[key]))
+}
+
+function listTaggedOptions(shape: ValidatorShape): TaggedOption[] {
   return listUnionOptions(shape).map(option => ({ option, tags: listDiscriminatorFields(option) }))
 }
 
