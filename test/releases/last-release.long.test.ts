@@ -184,19 +184,19 @@ describe('the last release delivers this build', { timeout }, () => {
   })
 })
 
-describe('a member of the last release beside a version that it cannot read', { timeout }, () => {
-  test.for(Object.entries(newFeatures))('it waits before a release with %s', async ([, feature]) => {
+describe('a member of the last release', { timeout }, () => {
+  test.for(Object.entries(newFeatures))('loads a release of this build with %s', async ([, feature]) => {
     const { last, current } = await createInstallations()
     await feature.create(current, a)
     await last.start(b, await current.ticket(a), runsPrograms)
     await feature.release(current, a)
-    const status = await last.until(b, 'asks for an update', ({ problems }) =>
-      problems.join().includes('Version 2 needs Instar >=0.6.0')
-    )
-    expect(status).toMatchObject({ running: { version: 1 }, served: [1, 1], peerCounts: { connected: 1 } })
+    const status = await last.reaches(b, 2, 'waiting', lastRelease)
+    expect(status.problems.join()).not.toContain('needs Instar')
     await expectNoBans(last, [a, b])
   })
+})
 
+describe('a member of the last release beside a version that it cannot read', { timeout }, () => {
   test('the plan names it, it bans no peer, obeys halts, and takes an update behind that version', async () => {
     const { home, last } = await createInstallations()
     const current = await install(await archiveWithUnknownFields(), home)

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { firstReleaseOfMinorVersion, instarVersion, isLaterRelease, messageOf } from '@instar/formats'
 import { afterFile } from '../after-file.js'
-import { createHome, releases, run, vectors } from './home.js'
+import { createHome, releases, run } from './home.js'
 import { clone, Installation } from './installation.js'
 import { addUnknownFields } from './novelty.js'
 
@@ -71,23 +71,26 @@ async function pack(folder: string, work: string): Promise<string> {
   return join(work, stdout.trim())
 }
 
-/**
- * Returns the folder of a built release, and builds it from Git if no variable names one. A release is identified by the commit that last
- * wrote its vectors, because some copies of the repository lack tags.
- */
+/** The commit of each release. Some copies of the repository lack tags. */
+const commits: Readonly<Record<string, string>> = {
+  '0.2.0': 'cb00843b8d7f7d9e859781adceeac4e5d80728aa',
+  '0.3.0': 'a6e5bcd01403560e0254bef6f40658d3b399009f',
+  '0.4.0': 'a96f5ef2c2ee1d610c4bfef63d6d696eb69bf4f6',
+  '0.5.0': '83248a4571567e9e34da386c7029e49c173edcb1',
+  '0.6.0': '5afa07380c1bc8f3b8faec2bc07a0d004ceaaf76'
+}
+
+/** Returns the folder of a built release, and builds it from Git if no variable names one. */
 async function findOrBuild(release: string, work: string): Promise<string> {
   const variable = `INSTAR_RELEASE_${release.replaceAll('.', '_')}`
   const built = process.env[variable]
   if (built !== undefined) return built
-  const git = async (...words: string[]) => (await run('git', words, { cwd: clone })).stdout.trim()
+  const commit = commits[release]
+  if (commit === undefined) throw new Error(`Add the commit of Instar ${release} to last-release.ts.`)
   const folder = join(work, 'source')
   await mkdir(folder)
   try {
-    const commit = await git('log', '-1', '--format=%H', '--', join(vectors, release))
-    if (commit === '') throw new Error('no commit has its vectors')
-    // In a shallow clone, the oldest commit seems to have written every file.
-    if ((await git('rev-parse', '--is-shallow-repository')) === 'true') throw new Error('the clone is shallow')
-    await git('archive', '--output', `${folder}.tar`, commit)
+    await run('git', ['archive', '--output', `${folder}.tar`, commit], { cwd: clone })
   } catch (cause) {
     const remedy = `run git fetch --unshallow, or set ${variable} to a built clone of that release`
     throw new Error(`Cannot find Instar ${release} (${messageOf(cause).trim()}): ${remedy}.`, { cause })

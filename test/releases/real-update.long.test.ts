@@ -94,16 +94,18 @@ describe(
       // This build reverts with the reverse transform that the last release has derived. Both releases have queued letters of version 2.
       newest = 1
       await checkCallers()
-      expect(await current.sign(first, 'revert', ...atOnce, '--no-wait')).toContain(`waits for an update at ${away}`)
+      await current.sign(first, 'revert', ...atOnce, '--no-wait')
       await network.allReach(2, 'superseded', instarVersion)
       await checkCallers()
       await queueForAway(3)
 
-      // The last release cannot roll back across an update. Its member keeps version 2, gets all letters, and reverts after its own update.
-      await last.start(away, undefined, [...awayOptions, ...selfUpdateOptions])
-      await expectLettersAtAway(2)
-      await last.until(away, 'reports the revert', ({ problems }) => problems.join().includes('5 has no upgrade'))
+      // The member of the last release reverts too, and gets all letters. It then takes an update.
+      await last.start(away, undefined, awayOptions)
+      await last.reaches(away, 5, 'committed', lastRelease)
+      await expectLettersAtAway(1)
       await network.allReach(5, 'committed', instarVersion)
+      await last.run(away, 'peer', 'stop')
+      await last.start(away, undefined, [...awayOptions, ...selfUpdateOptions])
       await network.commitUpdate(6, checkCallers)
       await last.reaches(away, 5, 'committed', instarVersion)
       await expectLettersAtAway(1)
@@ -118,12 +120,10 @@ describe(
       newest = 8
       await checkCallers()
 
-      // A member of the last release waits before the collections, and still gets letters in the form of its own version.
-      const waiting = await last.until(late, 'knows all versions', status => status.newest === 8)
-      expect(waiting).toMatchObject({ instar: lastRelease, running: { version: 6 } })
-      expect(waiting.problems.join()).toContain('Version 7 needs Instar')
-      await post(ports[0]!, 8, 'send', waiting.peer, toLetter(1, 8))
-      await expect.poll(() => last.call(late, 'received', JSON.stringify(ids[0])), patiently).toEqual(listLetters(1, 1))
+      // A member of the last release installs the collections that this build has built, and converts them.
+      const { peer: lateId } = await last.reaches(late, 8, 'committed', lastRelease)
+      await post(ports[0]!, 8, 'send', lateId, toLetter(1, 8))
+      await expect.poll(() => last.call(late, 'received', JSON.stringify(ids[0])), patiently).toEqual(listLetters(1, 8))
 
       const counts = await checkWrites()
       for (const [i, id] of ids.entries())
@@ -136,7 +136,7 @@ describe(
       const seen = readTab()
       const numbers = seen.map(each => each.number)
       expect(seen).toEqual(numbers.toSorted((a, b) => a - b).map(number => toLetter(number, 1)))
-      await network.expectHealthy(/^Version 7 waits at .* needs Instar/)
+      await network.expectHealthy()
       for (const peer of [away, late])
         expect(await readFile(join(network.home, peer, 'log'), 'utf8')).not.toContain('banned')
       await annotate(`checked writes: ${counts.join(', ')}; letters in the tab: ${seen.length}`)
@@ -222,10 +222,10 @@ async function startNetwork(service: Pick<typeof notesProgram, 'create'>) {
     await checkWrites()
   }
 
-  /** Expects that no peer has banned another, and that no peer has a problem except the `expected` one. */
-  async function expectHealthy(expected?: RegExp): Promise<void> {
+  /** Expects that no peer has banned another, and that no peer has a problem. */
+  async function expectHealthy(): Promise<void> {
     for (const peer of peers) {
-      await last.until(peer, 'has no problem', ({ problems }) => problems.every(each => expected?.test(each)))
+      await last.until(peer, 'has no problem', ({ problems }) => problems.length === 0)
       expect(await readFile(join(home, peer, 'log'), 'utf8')).not.toContain('banned')
     }
   }
