@@ -71,7 +71,7 @@ describe('a derived upgrade', () => {
 
   it('gives a converter only small samples, and numbers within their bounds', () => {
     const Filter: z.ZodType = z.lazy(() =>
-      z.object(Object.fromEntries([...'abcdefghijk'].map(key => [key, z.array(Filter)])))
+      z.object(Object.fromEntries('abcdefghijk'.split('').map(key => [key, z.array(Filter)])))
     )
     const samples = listSampleValues(inspectValidator(z.object({ seats: z.int().min(3).max(8), Filter }))) as Array<{
       seats: number
