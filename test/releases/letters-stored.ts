@@ -1,4 +1,4 @@
-// Renames the text of a letter to `body`, as Instar 0.5.0 does it: `stored` names the type of the sublevel.
+// Renames the text of a letter to `body`, in a class without collections: `stored` names the type of the sublevel.
 
 import { change, defineClass, defineUpgrade } from '@instar/simulator-runtime'
 import * as z from 'zod'
@@ -15,5 +15,6 @@ export default defineUpgrade({
   from: textLetters,
   to: defineClass(contract, BodyLetters),
   changes: [change(TextLetter, BodyLetter, { renamed: { text: 'body' } })],
-  stored: { letters: TextLetter }
+  stored: { letters: TextLetter },
+  unchanged: ['counts']
 })
