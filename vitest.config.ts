@@ -1,13 +1,13 @@
 import { existsSync, globSync, readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
-import { dirname, join } from 'node:path'
+import { dirname, join, matchesGlob } from 'node:path'
 import { defaultExclude, defineConfig, type Plugin } from 'vitest/config'
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
 
 const unit = 'packages/*/test/**/*.test.ts'
 const endToEnd = 'test/*/**/*.test.ts'
 // These tests depend on the timing of many peers, or measure processor time, so no other test runs beside them.
-const alone = ['test/docs/demo.slow.test.ts', 'test/peers/many-*.test.ts']
+const alone = ['test/docs/demo.long.test.ts', 'test/peers/many-*.test.ts']
 // These files take minutes, which their amount of code does not show.
 const longest = /\/(storm|update|page|database|machine-samples)\.slow\./
 // These files are the longest of `.ci/long`.
@@ -15,7 +15,11 @@ const longestOfLong =
   /\/((limit-under-faults|slots)\.slow|(upgrade-scenarios|recipes|etcd.*|last-release|real-update|bad-lines|outages|one-order|five-years|jupyterhub|broken-releases|limits|correct-.*)\.long)\./
 
 // A file's name says which job runs it. `--mode` names the job; without it, vitest runs the files of all jobs.
-const jobs = { quick: '**/!(*.slow|*.long).test.ts', slow: '**/*.slow.test.ts', long: '**/*.long.test.ts' }
+const jobs = {
+  quick: '**/!(*.slow|*.long|*.weekly).test.ts',
+  slow: '**/*.slow.test.ts',
+  long: '**/*.{long,weekly}.test.ts'
+}
 
 // The mode `fast` runs the quick tests of these packages, which start neither peers nor hosts.
 const fast = 'packages/{core,disk,formats,rpc,scheduler,signer}/test/**/*.test.ts'
@@ -32,7 +36,7 @@ function leftOutIn(mode: string): string[] {
   if (mode !== 'large' && mode !== 'drawn') return []
   const cwd = import.meta.dirname
   const searches = (file: string) => /from '(fast-check|.*property-budget.js)'/.test(codeOf(join(cwd, file)))
-  return globSync([unit, endToEnd], { cwd }).filter(file => !file.endsWith('.long.test.ts') && !searches(file))
+  return globSync([unit, endToEnd], { cwd }).filter(file => !matchesGlob(file, jobs.long) && !searches(file))
 }
 
 /** Reads a test file, and the modules that it imports from its own folder. */

@@ -20,8 +20,8 @@ const present = find('**/*.{test,spec}.{ts,mts,cts,tsx,js,mjs,cjs}')
 const collected = new Set(listCollected())
 const problems = []
 for (const file of present) {
-  if (!/^[^.]+(\.slow|\.long)?\.test\.ts$/.test(basename(file)))
-    problems.push(`${file}: name it x.test.ts, x.slow.test.ts or x.long.test.ts`)
+  if (!/^[^.]+(\.slow|\.long|\.weekly)?\.test\.ts$/.test(basename(file)))
+    problems.push(`${file}: name it x.test.ts, x.slow.test.ts, x.long.test.ts or x.weekly.test.ts`)
   else if (!collected.has(file))
     problems.push(`${file}: no job runs it; move it to packages/<name>/test/ or test/<topic>/`)
 }

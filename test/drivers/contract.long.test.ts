@@ -1,57 +1,168 @@
-// The contract of `Driver`, with a fault at each stage of a switch.
+// The contract of `Driver`. Both drivers run the same tests, inside the test's process and without a peer.
 
-import { cpSync, mkdtempSync, readdirSync } from 'node:fs'
-import { rm } from 'node:fs/promises'
+import { readdirSync } from 'node:fs'
+import { readFile, rename, rm, symlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { switchStages, type SwitchStage } from '@instar/formats'
-import { describe, expect, it, onTestFinished } from 'vitest'
+import { switchStages, type HostPlan, type SwitchStage } from '@instar/formats'
+import { TableVerifier } from '@instar/disk/level'
+import { loadStateVersion } from '@instar/driver'
+import { listSetAsideData } from '@instar/simulator-runtime/peer'
+import { dataFolderOf } from '@instar/driver/files'
+import { describe, expect, it } from 'vitest'
+import { createTemporaryFolder } from '../../packages/program/test/files/folders.js'
 import { driversUnderTest } from './subjects.js'
 import { resultsAtCountSeven, setUpDriverTest, switchThroughPlans } from './contract.js'
+
+const { signal } = new AbortController()
 
 describe.for(driversUnderTest)('the driver of $name', subject => {
   const { plans, start, atSeven } = setUpDriverTest(subject)
 
-  it.for(['cancelled', 'hit by a kill of its processes'])(
-    'has one whole version if it is %s at any stage',
-    async fault => {
-      const service = await atSeven()
-      const { driver } = service
-      for (const at of switchStages) {
-        const cancel = new AbortController()
-        const strike = fault === 'cancelled' ? () => cancel.abort() : service.kill
-        const onStage = (stage: SwitchStage): void => (stage === at ? strike() : undefined)
-        const result = await driver.switchTo(plans.upgrade, { signal: cancel.signal, onStage })
-        const version = result.meta?.current ?? (result.ok ? 2 : (result.stateVersion ?? 1))
-        if (fault === 'cancelled') expect(result.ok || result.restored, at).toBe(true)
-        else await driver.stopService('the test restarts the service')
-        if (!driver.serving) await switchThroughPlans(service, version === 1 ? plans.first : plans.upgrade)
-        expect(await service.add(0), at).toEqual(resultsAtCountSeven[version])
-        if (version === 2) await switchThroughPlans(service, plans.toCopy)
-      }
+  it('upgrades under calls, reports each stage, loses no write, and leaves no process', async () => {
+    const service = await atSeven()
+    const stages = new Set<SwitchStage>()
+    let held: Promise<unknown> | undefined
+    const onStage = (stage: SwitchStage): void => {
+      stages.add(stage)
+      if (stage === 'opened') held = service.add(1)
     }
-  )
+    expect(await service.driver.switchTo(plans.upgrade, { onStage })).toMatchObject({ ok: true })
+    expect([[...stages], await held]).toEqual([switchStages, [701, 2]])
+    await service.driver.stop()
+    expect([service.processes(), service.exits]).toEqual([[], []])
+    expect(await loadStateVersion(service.paths.state, new TableVerifier())).toMatchObject({ version: 2 })
+  })
 
-  it.for(['upgrade', 'toCopy', 'reverse'] as const)(
-    'finishes the plan %s after a crash of the peer at any stage',
-    async name => {
-      const service = await (name === 'upgrade' ? atSeven() : atSeven(plans.upgrade))
-      // A copy of the files is what a kill at that moment leaves behind.
-      const crashes = mkdtempSync(join(tmpdir(), 'instar-crashes-'))
-      onTestFinished(() => rm(crashes, { recursive: true }))
-      const onStage = (stage: SwitchStage): void => {
-        for (const folder of ['state', 'volumes'].filter(each => readdirSync(service.folder).includes(each)))
-          cpSync(join(service.folder, folder), join(crashes, stage, folder), { recursive: true })
+  it('goes on with the old version and its data if the conversion fails', async () => {
+    const { driver, add } = await atSeven()
+    const failed = { ok: false, restored: true, error: { code: 'TransformFailed', detail: { step: 2 } } }
+    expect(await driver.switchTo(plans.broken)).toMatchObject(failed)
+    expect(await add(0)).toEqual(resultsAtCountSeven[1])
+  })
+
+  if (subject.name === 'programs')
+    it('sets all folders of a failed switch aside, also after a kill (R24)', async () => {
+      const [service, killed] = [await atSeven(), createTemporaryFolder(tmpdir())]
+      // The migration copies the peer's files as a kill would leave them.
+      const script = `echo 8 | tee {data}/n > {copy}/n; cp -a ${service.paths.state} ${service.paths.volumes} ${killed}; exit 1`
+      const steps = plans.broken.steps.map(step => ({
+        ...step,
+        program: { ...step.program!, migrate: ['sh', '-c', script] }
+      }))
+      expect(await service.driver.switchTo({ ...plans.broken, steps })).toMatchObject({ ok: false, restored: true })
+      const restarted = start(killed)
+      await switchThroughPlans(restarted, plans.upgrade)
+      expect([await service.add(0), await restarted.add(0)]).toEqual([resultsAtCountSeven[1], resultsAtCountSeven[2]])
+      const stores = [service, restarted].flatMap(({ paths }) => [paths.state, join(paths.volumes, 'copy')])
+      const counts = () =>
+        Promise.all(stores.flatMap(listSetAsideData).map(({ path }) => readFile(join(path, 'n'), 'utf8')))
+      await expect.poll(counts, { timeout: 30_000 }).toEqual(Array(4).fill('8\n'))
+    })
+
+  if (subject.name === 'programs')
+    it('sets the data of each version aside if an upgrade through two versions fails (R24)', async () => {
+      const { driver, add, paths } = await atSeven()
+      const steps = [...plans.upgrade.steps, { ...plans.broken.steps[0]!, from: 2, to: 3 }]
+      await driver.switchTo({ ...plans.broken, object: { ...plans.broken.object, version: 3 }, steps })
+      await driver.keepStates('all')
+      const files = [paths.state, join(paths.volumes, 'copy')]
+        .flatMap(listSetAsideData)
+        .map(({ path }) => join(path, 'n'))
+      const counts = await Promise.all(files.map(async file => Number(await readFile(file, 'utf8'))))
+      expect([await add(0), counts]).toEqual([resultsAtCountSeven[1], [700, 70_000, 700, 70_000]])
+    })
+
+  it('keeps the old state after the commit, until it may go', async () => {
+    const service = await atSeven(plans.upgrade)
+    const before = service.processes()
+    await switchThroughPlans(service, plans.commit)
+    expect(before).toEqual(expect.arrayContaining(service.processes()))
+    expect(await service.driver.keepStates('all')).toMatchObject([{ version: 1 }])
+    expect(await service.driver.keepStates([])).toEqual([])
+    expect(await service.driver.switchTo(plans.toCopy)).toMatchObject({ ok: false, restored: true })
+    expect(await service.add(0)).toEqual(resultsAtCountSeven[2])
+  })
+
+  it.for([
+    ['toCopy', 7],
+    ['reverse', 8]
+  ] as const)('rolls back with the plan %s, and sets the data of the trial aside', async ([plan, count]) => {
+    const service = await atSeven(plans.upgrade)
+    await service.add(100)
+    await switchThroughPlans(service, plans[plan])
+    expect(await service.add(0)).toEqual([count, 1])
+    await service.driver.keepStates('all')
+    await expect.poll(() => listSetAsideData(service.paths.state)).toMatchObject([{ version: 2, isComplete: true }])
+  })
+
+  it('rehearses without a trace, and answers probes', async () => {
+    const { driver, add, paths } = await atSeven()
+    await driver.rehearse([plans.first, plans.upgrade], signal)
+    const rehearsed = await driver.rehearseState({ plan: plans.upgrade, signal, onProgress: () => undefined })
+    expect(rehearsed).toMatchObject({ ok: true, report: { stateVersion: 1 } })
+    expect([await add(0), readdirSync(paths.scratch)]).toEqual([resultsAtCountSeven[1], []])
+    const probe = { effect: 'probe', id: 0, version: 1, revision: 1, className: 'Counter', args: '[]' } as const
+    expect(await driver.probe({ ...probe, method: subject.probe, timeoutMs: 60_000 }, signal)).toMatchObject({
+      ok: true
+    })
+  })
+
+  it('closes the state for a backup, and serves again even if the backup fails', async () => {
+    const { driver, add, paths } = await atSeven()
+    const { result } = await driver.whileClosed(() => loadStateVersion(paths.state, new TableVerifier()))
+    expect(result).toMatchObject({ version: 1 })
+    await expect(driver.whileClosed(() => Promise.reject(new Error('no room')))).rejects.toThrow('no room')
+    expect(await add(0)).toEqual(resultsAtCountSeven[1])
+  })
+
+  it('reports an exit and an ordered stop once each, and starts again', async () => {
+    const service = await atSeven()
+    const { driver, exits } = service
+    service.kill()
+    await expect
+      .poll(() => exits, { timeout: 30_000 })
+      .toMatchObject([{ cause: expect.stringContaining('SIGKILL') as string }])
+    expect(driver.serving).toBe(false)
+    await switchThroughPlans(service, plans.first)
+    await driver.stopService('the disk is gone')
+    expect([exits.slice(1), service.processes()]).toEqual([[{ plan: plans.first, cause: 'the disk is gone' }], []])
+    await switchThroughPlans(service, plans.first)
+    expect(await service.add(0)).toEqual(resultsAtCountSeven[1])
+  })
+
+  if (subject.name === 'programs')
+    it('runs `onUpgrade` of a replicated program on new data and at an upgrade, but at no restart or rollback', async () => {
+      const service = start()
+      const replicated = (plan: HostPlan): HostPlan => {
+        const { migrate: _migrate, reverse: _reverse, ...others } = plan.object.program!
+        const onUpgrade = ['sh', '-c', `printf ${plan.object.version} >> {data}/ran`]
+        const program = { ...others, replicated: true, onUpgrade }
+        const steps = plan.steps.map(step => ({ ...step, program, transform: 'none' as const }))
+        return { ...plan, object: { ...plan.object, program }, steps }
       }
-      await service.driver.switchTo(plans[name], { onStage })
-      await service.driver.stop()
-      expect(readdirSync(crashes)).toEqual(expect.arrayContaining(['holding', 'opened', 'activated']))
-      for (const stage of readdirSync(crashes)) {
-        const again = start(join(crashes, stage))
-        await switchThroughPlans(again, plans[name])
-        expect(await again.add(0), stage).toEqual(resultsAtCountSeven[plans[name].object.version])
-        await again.driver.stop()
+      const upgrade: HostPlan = { ...plans.upgrade, rollback: { by: 'exact', object: replicated(plans.first).object } }
+      for (const plan of [plans.first, upgrade, { ...plans.toCopy, rollBack: 'exact' as const }].map(replicated)) {
+        await switchThroughPlans(service, plan)
+        await service.driver.stopService('the test restarts the program')
+        await switchThroughPlans(service, plan)
       }
-    }
-  )
+      expect(await readFile(join(dataFolderOf(service.paths.state), 'ran'), 'utf8')).toBe('12')
+    })
+
+  if (subject.name === 'programs')
+    it('does not start while the data folder is missing, or is a link', async () => {
+      const service = await atSeven()
+      const data = dataFolderOf(service.paths.state)
+      const refusal = { ok: false, error: { code: 'StateDamaged' } }
+      await service.driver.stopService('the test moves the data')
+      await rename(data, `${data}-away`)
+      expect(await service.driver.switchTo(plans.first)).toMatchObject(refusal)
+      await symlink(`${data}-away`, data)
+      expect(await service.driver.switchTo(plans.first)).toMatchObject(refusal)
+      await rm(data)
+      await rename(`${data}-away`, data)
+      await switchThroughPlans(service, plans.first)
+      expect(await service.add(0)).toEqual(resultsAtCountSeven[1])
+    })
 })

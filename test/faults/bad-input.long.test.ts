@@ -1,12 +1,13 @@
+import { runInstar } from '@instar/cli/testing'
 import { describe, expect, test } from 'vitest'
-import { fixtureModule } from '../fixtures/modules.js'
+import { fetchMetrics } from '../fixtures/metrics.js'
 import {
   call,
-  type CallTarget,
+  client,
   count,
+  deadlineMs,
   expectCallFails,
   expectFaultsCauseNoRestart,
-  network,
   other,
   peer,
   useFaultyClass,
@@ -15,45 +16,59 @@ import {
 
 useFaultyClass()
 
-const future: CallTarget = { version: 2, className: 'Worse', role: 'future' }
-const v2: CallTarget = { version: 2, className: 'Worse', role: 'object' }
-const past: CallTarget = { version: 1, className: 'Bad', role: 'past' }
+/** Each of these methods crashes the host. On a busy machine, the peer may report the host as unresponsive before its memory runs out. */
+const fatal = [
+  ['loop', 'query', 'HostStalled'],
+  ['loopInCommand', 'command', 'HostStalled'],
+  ['fillHeap', 'query', 'HostStalled|OutOfMemory'],
+  ['fillBuffers', 'command', 'HostStalled|OutOfMemory']
+] as const
 
 describe('faulty code', () => {
-  test('in a future simulation object causes an error only for its caller, and does not affect the running version', async () => {
-    for (let i = 0; i < 2; i++) await call(v1, 'add', 'command')
-    // With health checks, these errors would make the version fail.
-    const modules = [fixtureModule('faulty/bad-upgrade')]
-    await network.upgrade(peer, { modules, schedule: 'manual', stable: '0s', health: 'off' })
-    const introduced = () => peer.until('serves version 2', ({ served }) => served?.[1] === 2)
-    await introduced()
-    await expectFaultsCauseNoRestart(future)
-    await (
-      await expectCallFails(future, 'loop', 'query', 'OutOfContract')
-    )('HostStalled')
-    await introduced()
-    await expectCallFails(future, 'fillBuffers', 'command', 'OutOfContract')
-    await peer.until('leaves version 2 out', ({ problems }) =>
-      problems.join().includes('not served here until the upgrade')
+  test('in the object causes an error only for its caller', async () => {
+    await call(v1, 'add', 'command')
+    await expectFaultsCauseNoRestart(v1)
+    // `loop` comes last, so that its ban has not expired at the check below.
+    for (const [method, kind, fault] of fatal.toReversed())
+      await (
+        await expectCallFails(v1, method, kind, 'OutOfContract')
+      )(fault)
+    expect(await call(v1, 'add', 'command')).toBe(2)
+    // After a call has crashed the host, the peer refuses that call for a while, to protect the next host.
+    const { restarts } = (await peer.status()).host
+    await expect(call(v1, 'loop', 'query')).rejects.toMatchObject({
+      code: 'MethodBanned'
+    })
+    expect((await peer.status()).host.restarts).toBe(restarts)
+    const counted = (await fetchMetrics(peer)).split('\n')
+    expect(counted).toContain('instar_faults_total{class="Bad",version="1",method="loop",kind="HostStalled"} 1')
+    expect(counted).toContainEqual(
+      expect.stringMatching(/^instar_calls_total\{class="Bad",version="1",kind="query",outcome="OutOfContract"\} [1-9]/)
     )
-    expect(await count(v1)).toBe(2)
+    expect(counted).toContain(`instar_host_restarts_total ${restarts}`)
+    const { out } = await runInstar(['why', '--data', peer.dataDirectory])
+    expect(out).toMatch(
+      /Bad v1, loop: HostStalled once .* ago, during a call of \S+: its event loop was blocked for \d+ ms/
+    )
   })
 
-  test('in a past simulation object and in the new object is reported in the same way', async () => {
-    for (const each of [peer, other]) await each.control.approve(2)
-    await peer.until(
-      'has committed version 2',
-      ({ running, versions }) =>
-        running.version === 2 && versions.some(({ version, phase }) => version === 2 && phase === 'committed')
+  test('that calls itself through another peer gets an error at once', async () => {
+    const asked = client.call(peer.id, {
+      ...v1,
+      method: 'around',
+      kind: 'query',
+      args: [other.id, peer.id],
+      deadlineMs
+    })
+    await expect(asked).rejects.toMatchObject({
+      code: 'TooManyHops',
+      message: expect.stringContaining(
+        `Bad.around at …${other.id.slice(-8)} → Bad.around at …${peer.id.slice(-8)} → Bad.around`
+      ) as string
+    })
+    expect((await peer.control.why()).faults).toContainEqual(
+      expect.objectContaining({ class: 'Bad', version: 1, method: 'around', kind: 'TooManyHops' })
     )
-    await expectFaultsCauseNoRestart(past)
-    await expectFaultsCauseNoRestart(v2)
-    await (
-      await expectCallFails(past, 'loop', 'query', 'OutOfContract')
-    )('HostStalled')
-    await (
-      await expectCallFails(v2, 'fillBuffers', 'command', 'OutOfContract')
-    )('HostStalled|OutOfMemory')
-    expect(await count(past)).toBe(2)
+    expect(await count(v1)).toBe(2)
   })
 })

@@ -1,135 +1,73 @@
-// A stack from a compose file after kills, rollbacks and restores. Each of its two web servers runs the shell script in each request.
+// A real peer runs a compose file. The web server of its image runs the shell script in each request.
 
-import { readFileSync, writeFileSync } from 'node:fs'
-import type { LocalPeer } from '@instar/cli/testing'
+import { writeFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
+import { createBusyboxLayer, writeImage } from '../fixtures/images.js'
 import { needs } from '../fixtures/needs.js'
-import { checkProcessState, findDescendantPid } from '../fixtures/processes.js'
-import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
-import { sh, startServingPeer, untilRunsVersion, writeShellImage } from './shell-image.js'
+import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
+import { AuthorWorkspace } from '../fixtures/releases.js'
 
-const options = { ...needs('bubblewrap', 'busybox', 'crun', 'pasta', 'docker-compose'), timeout: 600_000 }
-const patience = { timeout: 120_000 }
+const options = needs('bubblewrap', 'busybox', 'crun', 'pasta', 'docker-compose')
+const patience = { timeout: 60_000 }
 
-/** The database has no check, and opens its port late. The web server exits if that port is closed. */
-const compose = (release: number, volumes: readonly string[], more = '') => `
+const compose = (more = '') => `
 services:
   web:
-    image: ./${release}.tar
-    command: [sh, -c, 'wget -qO- db:5432/cgi-bin/sh --post-data=true && exec httpd -f -p 80 -h /www']
+    image: ./app.tar
+    command: httpd -f -p 80 -h /www
     healthcheck: { test: pidof httpd }
-    ports: ['80']
-    volumes: ${JSON.stringify(volumes)}
-    depends_on: [db]
-  db:
-    image: ./1.tar
-    command: [sh, -c, 'sleep 1; exec httpd -f -p 5432 -h /www']
-    volumes: ['./db:/data']
+    environment: [PASSED, 'GREETING=\${WORD:-hello} \${NAME}\${WORD:+!}']
+    ports: ['8080:80']
+    volumes: ['./motd:/data/motd:ro', './data:/data', './app.ini:/app.ini']
+    depends_on: [back]
+  back:
+    image: ./app.tar
+    container_name: behind
+    command: httpd -f -p 81 -h /www
+    healthcheck: { test: pidof httpd }
+    environment: { GREETING: back }
+    env_file: back.env
 ${more}`
 
-/** A step gets no second try, so its database needs a check. */
-const databaseCheck = `    healthcheck: { test: 'wget -qO- db:5432/cgi-bin/sh --post-data=true' }`
-
-/** The migration adds a row, and then waits, so that the test can kill the peer. It runs at each start. */
-const migration = `
-  migrate:
-    image: ./1.tar
-    volumes: ['./db:/data']
-    command:
-      - sh
-      - -c
-      - echo migrated >> /data/rows; [ -n "$$INSTAR_REHEARSAL" ] || { echo migrating; sleep 5; }
-  report:
-    image: ./1.tar
-    command: [sleep, '600']
-    healthcheck: { test: pidof sleep }
-    depends_on: { migrate: { condition: service_completed_successfully } }`
-
-const inDatabase = (script: string) => `wget -qO- db:5432/cgi-bin/sh --post-data='${script}'`
-/** This step works only while the database runs. */
-const steps = { 'steps/add-row': `#!/bin/sh\n${inDatabase('echo step >> /data/rows')}` }
-const write = (peer: LocalPeer, word: string) =>
-  sh(peer, `echo ${word} | tee /data/rows /srv/rows; ${inDatabase(`echo ${word} | tee /data/rows /srv/rows`)}`)
-/** Returns the image of the web server, and what each server finds in its volume and outside it. */
-const look = async (peer: LocalPeer) => {
-  const read = 'exec 2> /dev/null; echo $(cat /data/rows || echo -) $(cat /srv/rows || echo -)'
-  return sh(peer, `echo "v$(cat /name), web $(${read}), db $(${inDatabase(read)})"`)
-}
-
-async function startStack(): Promise<[AuthorWorkspace, LocalPeer]> {
-  const author = await AuthorWorkspace.with({ 'compose.yaml': compose(1, ['./uploads:/data']) })
-  for (const name of ['1', '2'])
-    await writeShellImage(author, name, steps, { Healthcheck: null, StopSignal: 'SIGTERM' })
-  await author.succeed('network create --no-passphrase --program compose.yaml')
+test("a compose file runs with the operator's values, its defaults and its published files", options, async () => {
+  const author = await AuthorWorkspace.with({})
+  const shell = '#!/bin/sh\nprintf "content-type: text/plain\\r\\n\\r\\n"; head -c "$CONTENT_LENGTH" | sh 2>&1'
+  const digest = await writeImage(author.path('app.tar'), {
+    layers: [createBusyboxLayer(), { 'www/cgi-bin/sh': shell }]
+  })
+  const write = (name: string, text: string) => writeFileSync(author.path(name), text, { mode: 0o644 })
+  write('.env', 'WORD=author\nNAME=author\nPASSED=author')
+  for (const name of ['motd', 'app.ini']) write(name, 'one\n')
+  write('back.env', '')
+  write('compose.yaml', compose())
+  expect(await author.succeed('network create --no-passphrase --program compose.yaml')).toContain('PUBLISHED: motd,')
   const peer = author.network.addPeer('first')
-  await startServingPeer(peer)
-  await write(peer, 'old')
-  return [author, peer]
-}
+  await startAsOrdinaryUser(peer, { words: ['--http', '0'] })
+  write('back.env', 'NAME=operator\nGREETING=machine\nMORE=more')
+  expect(await author.succeed('service config --file back.env')).toMatch(/Stored NAME, MORE\..*Skipped GREETING,/s)
+  write('back.env', '')
+  await peer.until('serves', ({ served }) => served !== undefined)
+  const sh = async (body: string) =>
+    (await fetch(new URL('/cgi-bin/sh', peer.httpUrl), { method: 'POST', body })).text()
+  const look = () => sh('echo $GREETING $MORE ${PASSED-unset} $(cat /data/*)')
 
-test(
-  'a kill undoes the step and the migration of a stack, and a rollback covers all its processes',
-  options,
-  async () => {
-    const [author, peer] = await startStack()
-    writeFileSync(author.path('compose.yaml'), compose(2, ['./uploads:/data'], databaseCheck + migration))
-    await author.succeed('release compose.yaml --migrations /steps --had none --yes --stable 1h --no-wait')
-    await expect.poll(() => readFileSync(author.path('peer-1/log'), 'utf8'), patience).toContain('migrate: migrating')
-    const database = (await findDescendantPid(peer.pid!, 'httpd -f -p 5432'))!
-    await peer.kill()
-    await startServingPeer(peer)
-    await untilRunsVersion(peer, 2)
-    expect(await checkProcessState(database)).toBe('ended')
-    expect(await look(peer)).toBe('v2, web old -, db old step migrated old')
+  await sh('echo note > /data/note; echo changed > /data/motd')
+  expect(await look()).toBe('hello operator unset one note\n')
+  expect(await sh("wget -qO- --post-data='echo $GREETING $NAME $MORE' behind:81/cgi-bin/sh")).toBe('back more\n')
+  await peer.control.changeConfig({ set: { WORD: 'hi', PASSED: 'yes' } })
+  await expect.poll(look, patience).toBe('hi operator! yes one note\n')
 
-    await write(peer, 'trial')
-    await peer.control.rollBack(2)
-    await untilRunsVersion(peer, 1)
-    expect(await look(peer)).toBe('v1, web old old, db old old')
-  }
-)
-
-test('a failed migration names the process without a check that it may have needed', options, async () => {
-  const [author] = await startStack()
-  const queue = "  queue: { image: ./1.tar, command: [sleep, '600'] }"
-  writeFileSync(author.path('compose.yaml'), compose(1, ['./uploads:/data'], queue).replace('[db]', '[db, queue]'))
-  expect(await author.fail(1, `release compose.yaml --on-upgrade false ${quickReleaseOptions}`)).toContain(
-    'The process queue may not have been ready'
+  // The program's write to a published file must not hide the author's next change.
+  expect(await sh('echo own >> /app.ini; cat /app.ini')).toBe('one\nown\n')
+  for (const name of ['motd', 'app.ini']) write(name, 'two\n')
+  write('.env.local', '')
+  write('compose.yaml', compose("    volumes: ['./.env.local:/values']"))
+  await expect(author.succeed('release compose.yaml --dry-run')).rejects.toThrow('add --public .env.local')
+  const plan = await author.succeed(
+    'release compose.yaml --public .env.local --yes --probation 1s --stable 1s --verbose'
   )
-})
-
-test('a renamed volume keeps its data, and a backup restores the volumes and roots of a stack', options, async () => {
-  const [author, peer] = await startStack()
-  const release = (volumes: string[], words = quickReleaseOptions) => {
-    writeFileSync(author.path('compose.yaml'), compose(2, volumes))
-    return author.succeed(`release compose.yaml ${words}`)
-  }
-  await author.succeedAsOrdinaryUser('peer backup backup.tar.gz')
-  const plan = await release(
-    ['./files:/data', './cache:/cache'],
-    `${quickReleaseOptions} --volume cache:kept --had files=none --had cache=none`
-  )
-  expect(plan).toMatch(/no\s+longer\s+sees[^.]*uploads/)
-  expect(await look(peer)).toBe('v2, web - -, db old old')
-  await write(peer, 'new')
-  await release(['./uploads:/data', './cache:/cache'], '--yes --stable 1h --no-wait')
-  await untilRunsVersion(peer, 3)
-  await sh(peer, 'echo kept > /cache/note')
-  expect(await look(peer)).toBe('v2, web old new, db new new')
-  await peer.control.rollBack(3)
-  await untilRunsVersion(peer, 2)
-  expect(await look(peer)).toBe('v2, web new new, db new new')
-  expect(await sh(peer, 'cat /cache/note')).toBe('kept')
-
-  await peer.stop()
-  await author.succeedAsOrdinaryUser('peer restore backup.tar.gz --yes')
-  await startServingPeer(peer)
-  expect(await look(peer)).toBe('v1, web old old, db old old')
-})
-
-test('a service behind a proxy may migrate for longer than callers can wait', options, async () => {
-  const [author, peer] = await startStack()
-  writeFileSync(author.path('compose.yaml'), compose(2, ['./uploads:/data']).replace('sleep 1', 'sleep 31'))
-  await author.succeed(`release compose.yaml ${quickReleaseOptions}`)
-  expect(await look(peer)).toMatch(/^v2, web old -, db old/)
+  expect(plan).toMatch(new RegExp(`changed +data/motd.*SAME digests.*${digest}`, 's'))
+  expect(await look()).toBe('hi operator! yes two note\n')
+  expect(await sh('cat /app.ini')).toBe('two\n')
+  expect(await author.succeed('proposal show 2 compose.yaml')).toContain('match compose.yaml')
 })

@@ -1,95 +1,52 @@
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { fetchJson } from '../fixtures/releases.js'
-import {
-  brittleStepScript,
-  eagerReleaseOptions,
-  extractSuggestedCommand,
-  options,
-  restartOptions,
-  startPeers,
-  stepScript,
-  writeRelease
-} from './steps.js'
+import { eagerReleaseOptions, options, restartOptions, startPeers, writeRelease } from './steps.js'
 
-test('the repair of a promoted step runs the mended file, and only where the step has failed', options, async () => {
-  const { author, peers, read } = await startPeers(['stable', 'beta'])
-  await fetchJson(peers[0], '/odd', {})
-  await writeRelease(author, 'beta', { '1-a': brittleStepScript })
-  await author.succeed(`release beta --channel beta --migrations migrations ${eagerReleaseOptions}`)
-  expect(await author.fail(1, `promote 2 stable ${eagerReleaseOptions}`)).toContain('step 1-a of version 3 failed')
+test('--on-upgrade runs on new data and after the steps, but not at a restart or a revert', options, async () => {
+  const { author, peers, read } = await startPeers(['stable'], '--ready / --on-upgrade ./tool\t{data}')
+  await peers[0].stop()
+  await peers[0].start({ words: restartOptions })
+  const inNode = `#!/usr/bin/env node
+const { appendFileSync, readFileSync } = require('node:fs')
+appendFileSync(process.env.INSTAR_DATA + '/text', ' after-' + readFileSync(process.env.INSTAR_PREVIOUS + '/name'))`
+  await writeRelease(author, 'two', { '1-a.cjs': inNode, '.gitkeep': '', 'shared/code': '' })
+  await writeRelease(author, 'plain', { 'README.md': '' })
+  const refusals = {
+    'two --migrate ./tool': /--migrations <folder>.*--on-upgrade/,
+    'two --migrations migrations --back exact': /peers would run the step 1-a.cjs/,
+    'two --migrations two/migrations': /the release has no such folder/,
+    'two --migrations ../one': /must be a folder inside the release/,
+    'two --migrations migrations --had 1-a.cjs=7': /7 is neither an earlier step nor a version/,
+    'plain --migrations migrations': /README.md is not an executable file/
+  }
+  for (const [line, message] of Object.entries(refusals))
+    expect(await author.fail(2, `release ${line} ${eagerReleaseOptions}`)).toMatch(message)
 
-  await writeRelease(author, 'mended', { '1-a': stepScript })
-  await author.succeed(`release mended ${eagerReleaseOptions}`)
-  await writeRelease(author, 'next', { '1-a': stepScript })
-  await author.succeed(`release next --channel all ${eagerReleaseOptions}`)
-  expect(await read()).toEqual(['next: odd 1-a/mended', 'next: 1-a/beta'])
-  // These releases are all patches, so the callers of version 1 need no attention.
-  expect((await peers[0].status()).needed[0]).toMatchObject({ version: 1, callersCount: 1, hasRunningContract: true })
+  await author.succeed(`release two --migrations migrations ${eagerReleaseOptions}`)
+  await author.succeed(`revert --on current ${eagerReleaseOptions}`)
+  await author.succeed(`release one --on-upgrade none ${eagerReleaseOptions}`)
+  expect(await read()).toEqual(['one: tool/one after-one tool/two'])
 })
 
-test(
-  'a step whose file is gone comes from the last release that has it, and a halt of a beta stops its promotion',
-  options,
-  async () => {
-    const { author, peers, read } = await startPeers(['stable', 'beta'])
-    await writeRelease(author, 'beta', { '2-a': stepScript })
-    await author.succeed(`release beta --channel beta --migrations migrations ${eagerReleaseOptions}`)
-    await writeRelease(author, 'tidy', { '1-b': `${stepScript}\n` })
-    await author.succeed(
-      extractSuggestedCommand(await author.fail(2, `release tidy --channel beta ${eagerReleaseOptions}`))
-    )
-    const plan = await author.succeed(`promote 3 stable ${eagerReleaseOptions} --schedule manual --no-wait`)
-    expect(plan).toContain('runs the step 2-a with the files of version 2')
-
-    expect(await author.succeed('halt 2 --yes')).toContain('Version 4 also has the step 2-a, and is NOT halted')
-    await peers[0].until('names the step', ({ problems }) => problems.join().includes('the data lacks the step 2-a'))
-    await author.succeed('resume 2 --yes')
-    expect(await author.succeed('halt 3 --yes')).toContain('Version 4 promotes version 3, so this halts it too')
-    expect(await author.fail(2, 'peer approve 4')).toContain('version 4 is halted: it promotes version 3')
-    expect(await author.succeed('resume 3 --yes')).toContain('until you run instar resume 4')
-    await author.succeed('resume 4 --yes')
-    await author.succeed('peer approve 4')
-    await peers[0].until('has the promotion', ({ floor }) => floor === 4)
-    expect(await read()).toEqual(['tidy: 2-a/beta 1-b/tidy', 'tidy: 2-a/beta 1-b/tidy'])
-  }
-)
-
-test('rollbacks, old states and backups carry the record, so each of them gets a step once', options, async () => {
-  const { author, peers, read } = await startPeers(['stable', 'stable'], '--ready / --migrations migrations', {
-    '0-old': stepScript
-  })
+test('a step that a kill has interrupted runs again on a kept volume only after a resume (R25)', options, async () => {
+  const { author, peers, read } = await startPeers(['stable'], '--ready / --volume media:kept')
   const [peer] = peers
-  await author.succeed('peer backup one.tar.gz')
-  await writeRelease(author, 'two', { '0-old': stepScript, '1-a': stepScript })
-  await author.succeed('release two --yes --schedule eager --stable 1h --no-wait')
-  await peer.until('is on trial', ({ running }) => running.version === 2)
-  await author.succeed('halt 2 --yes')
-  await peer.until('has rolled back', ({ running, peers }) => running.version === 1 && peers[0]?.running === 1)
-  expect((await peer.status()).steps).toEqual(['0-old'])
-  await author.succeed(`release two ${eagerReleaseOptions}`)
-  expect(await read()).toEqual(['two: 1-a/two', 'two: 1-a/two'])
+  const readRuns = () => readFile(join(peer.dataDirectory, 'volumes/media/data/runs'), 'utf8').catch(() => '')
+  const hangsOnce = `#!/bin/sh
+[ "$INSTAR_REHEARSAL" ] && exit
+printf x >> "$INSTAR_MEDIA/runs"
+[ "$(cat "$INSTAR_MEDIA/runs")" = xx ] || exec sleep 600`
+  await writeRelease(author, 'two', { '1-a': hangsOnce })
+  await author.succeed(`release two --migrations migrations --no-wait ${eagerReleaseOptions}`)
+  await expect.poll(readRuns, { timeout: 120_000 }).toBe('x')
+  await peer.kill()
+  await peer.start({ words: restartOptions })
 
-  await writeRelease(author, 'repair', { '0-old': stepScript, '1-renamed': stepScript })
-  const refusal = await author.fail(
-    2,
-    `release repair --supersedes 2 ${eagerReleaseOptions} -- {node} main.mjs {data} {port}`
-  )
-  expect(refusal).toMatch(/2 questions[^]*1\. .*read the data of version 3[^]*2\. .*1-renamed has the code of 1-a/)
-  expect(extractSuggestedCommand(refusal)).toContain("--reads 3 --had 1-renamed=1-a -- '{node}' main.mjs")
-  await author.succeed(extractSuggestedCommand(refusal).replaceAll("'", ''))
-  expect(await read()).toEqual(['repair: 1-a/two', 'repair: 1-a/two'])
-
-  for (const each of peers) await each.until('sees the commit', status => status.peers[0]?.floor === 4)
-  const newcomer = author.network.addPeer('newcomer')
-  await newcomer.start({ words: [...restartOptions, '--allow-programs'] })
-  await newcomer.until('serves', ({ served }) => served !== undefined)
-  expect([await fetchJson(newcomer, '/'), (await newcomer.status()).steps]).toEqual(['repair:', ['0-old', '1-a']])
-  for (const source of ['1', 'one.tar.gz']) {
-    await peer.stop()
-    await author.succeed(`peer restore ${source} --yes`)
-    await peer.start({ words: restartOptions })
-    await author.succeed('resume --local')
-    await peer.until('has the repair', ({ floor }) => floor === 4)
-    expect(await read()).toEqual(['repair: 1-renamed/repair', 'repair: 1-a/two'])
-  }
+  const { problems } = await peer.until('serves', ({ served }) => served !== undefined)
+  expect(problems.join()).toMatch(/another attempt repeats the steps.*instar resume --local 2/)
+  expect([await read(), await readRuns()]).toEqual([['one:'], 'x'])
+  await author.succeed('resume --local 2')
+  await peer.until('commits', ({ versions }) => versions.at(-1)?.phase === 'committed')
+  expect([await read(), await readRuns()]).toEqual([['two:'], 'xx'])
 })

@@ -1,79 +1,147 @@
-import { runInstar, type LocalPeer } from '@instar/cli/testing'
-import { describe, expect, it } from 'vitest'
+// Before an upgrade, a peer tries the transform on a copy of its real state (R13). If this rehearsal fails, the peer does not upgrade. If
+// it succeeds, the peer announces how long calls will have to wait.
+
+import { expect, it } from 'vitest'
 import { modules } from '../fixtures/faulty/modules.js'
-import { checkProcessState, listHostPids } from '../fixtures/processes.js'
-import {
-  contains,
-  insert,
-  listScratchFolder,
-  publish,
-  startPeers,
-  untilPhase,
-  waitTimeoutMs
-} from './rehearse-state.js'
+import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
+import { contains, insert, listScratchFolder, publish, startPeers, untilPhase } from './rehearse-state.js'
 
-describe('a rehearsal on a copy of the state', () => {
-  it('announces how long calls will wait, runs once, and runs again when an operator requests it', async () => {
-    const [peer, neighbour] = await startPeers('peer', 'neighbour')
-    for (let element = 0; element < 50; element++) await insert(peer!, element)
-    await publish(peer!, modules.colorSet, 'manual')
-    const rehearsed = (status: Awaited<ReturnType<LocalPeer['status']>>) =>
-      status.versions.find(each => each.version === 2)?.rehearsed
-    const status = await peer!.until('is rehearsed', each => rehearsed(each) !== undefined, waitTimeoutMs)
-    expect(rehearsed(status)).toMatchObject({ onVersion: 1, files: 0 })
-    expect(rehearsed(status)?.entries).toBeGreaterThanOrEqual(50)
-    expect(rehearsed(status)?.pauseMs).toBeGreaterThan(0)
-    const announced = /approve.*calls will wait about \d+ (ms|s), based on a rehearsal with \d+ entries/
-    await neighbour!.until('knows how long', ({ peers }) =>
-      peers.some(each => each.versions.some(({ reason = '' }) => announced.test(reason)))
-    )
-    const { at } = rehearsed(status)!
-    await peer!.kill()
-    await peer!.start()
-    const again = await untilPhase(peer!, 'waiting')
-    expect(rehearsed(again)?.at).toBe(at)
-
-    const ran = await runInstar(['peer', 'rehearse', '2', '--json', '--data', peer!.dataDirectory])
-    expect(ran).toMatchObject({ code: 0 })
-    expect(JSON.parse(ran.out)).toMatchObject({ version: 2, stateVersion: 1 })
-    expect(rehearsed(await peer!.status())?.at).not.toBe(at)
-    expect(await listScratchFolder(peer!)).toEqual([])
-    await peer!.control.approve(2)
-    await peer!.until('runs version 2', each => each.running.version === 2, waitTimeoutMs)
-    expect(await contains(peer!, 49, 2)).toBe(true)
-  })
-
-  it('leaves nothing behind if the peer is killed during it', async () => {
-    const [peer] = await startPeers('peer')
-    for (let element = 0; element < 20; element++) await insert(peer!, element)
-    await publish(peer!, modules.colorSet, 'manual')
-    const rehearsing = (stage: RegExp) => (status: Awaited<ReturnType<LocalPeer['status']>>) =>
-      status.versions.some(each => each.version === 2 && stage.test(each.progress?.stage ?? ''))
-    await peer!.until('rehearses', rehearsing(/^rehearsing/), waitTimeoutMs)
-    const hosts = await listHostPids(peer!.pid!)
-    expect(await listScratchFolder(peer!)).toHaveLength(1)
-    await peer!.kill()
-    await peer!.start()
-    const status = await untilPhase(peer!, 'waiting')
-    expect(status.running.version).toBe(1)
-    await peer!.until(
-      'is rehearsed',
-      each => each.versions.some(({ rehearsed }) => rehearsed !== undefined),
-      waitTimeoutMs
-    )
-    expect(await listScratchFolder(peer!)).toEqual([])
-    // Check that the rehearsal's processes ended together with the peer.
-    for (const pid of hosts) expect(await checkProcessState(pid)).toBe('ended')
-  })
+it('prevents a transform that fails on the state of this peer, and reports why', async () => {
+  const [peer] = await startPeers('peer')
+  for (const element of [1, 13]) await insert(peer!, element)
+  await publish(peer!, modules.transformThrows)
+  const { running, versions, host } = await untilPhase(peer!, 'failed')
+  expect(running.version).toBe(1)
+  expect(host.restarts).toBe(0)
+  expect(versions.find(each => each.version === 2)?.reason).toMatch(
+    /^its rehearsal on a copy of the state failed: .*planted: the transform stumbles over 13/
+  )
+  expect(await contains(peer!, 13)).toBe(true)
+  expect(await listScratchFolder(peer!)).toEqual([])
 })
 
-it('holds a patch whose readEntry crashes, until the operator approves it', { timeout: 120_000 }, async () => {
+it('holds a patch whose readEntry refuses a stored entry, until that entry is gone', async () => {
   const [peer] = await startPeers('peer')
-  await insert(peer!, 14)
+  for (const element of [1, 13]) await insert(peer!, element)
   await publish(peer!, modules.patchRefusesEntry)
-  const { running, host, replay } = await peer!.until('has replayed', status => status.replay !== undefined)
-  expect([running.version, host.restarts]).toEqual([1, 0])
-  expect(replay?.differences).toMatchObject([{ route: 'readEntry', isCaught: true }])
-  await peer!.control.approve(2)
+  const { running, versions } = await peer!.until('has replayed', status => status.replay !== undefined)
+  const evidence = 'the new version refuses the entry "items/13": planted: 13 is unreadable'
+  expect(running.version).toBe(1)
+  expect(versions.find(each => each.version === 2)?.reason).toContain(evidence)
+  expect(await listScratchFolder(peer!)).toEqual([])
+  await expect(peer!.control.rehearse(2)).rejects.toThrow(evidence)
+
+  await peer!.control.call({ method: 'delete', args: [13], version: 1, timeoutMs: 20_000 })
+  expect((await peer!.control.rehearse(2)).replay).toEqual({
+    isOfEntries: true,
+    reads: 2,
+    findings: [],
+    differences: []
+  })
   await untilPhase(peer!, 'committed')
+})
+
+const notes = `
+import { defineClass, defineContract, defineUpgrade, query } from '@instar/simulator-runtime'
+import * as z from 'zod'
+const contract = defineContract('Notes', { count: query(z.tuple([z.string()]), z.int()) })
+const initialize = async state => { for (let n = 0; n < 10; n++) await state.put((n < 3 ? 'drafts:' : 'notes:') + n, n) }
+export const notes = check => defineClass(contract, class {
+  constructor(ctx) { this.state = ctx.state }
+  async count(password) { check?.(password); return (await this.state.keys().all()).length }
+}, { initialize })
+const entries = async ({ key, value }, { newState }) => { if (key.startsWith('notes')) await newState.put(key, value) }
+export const purge = more => defineUpgrade({ from: contract, to: notes(), transform: { entries, startsEmpty: true }, ...more })`
+
+it('stops a patch that fails a recent query, and a transform with an undeclared loss', async () => {
+  const module = (code: string): string => `import { notes, purge } from './notes.ts'\nexport default ${code}`
+  const author = await AuthorWorkspace.with({
+    'notes.ts': notes,
+    'first.ts': module('notes()'),
+    'throws.ts': module('notes(password => { throw new Error(password) })'),
+    'forgets.ts': module('purge()'),
+    'drops.ts': module(`purge({ drops: ['drafts'] })`)
+  })
+  const [peer] = await author.start('--class first.ts', 1)
+  await peer.until('serves', ({ served }) => served !== undefined)
+  expect(await fetchJson(peer, '/count', ['hunter2'])).toBe(10)
+
+  expect(await author.fail(1, `release throws.ts ${quickReleaseOptions}`)).toContain('count answers with status 500')
+  expect(JSON.stringify(await peer.status())).not.toContain('hunter2')
+  expect(await author.fail(1, `release forgets.ts --back copy ${quickReleaseOptions}`)).toContain(
+    'entries: 3 entries before, 0 after'
+  )
+  expect(await fetchJson(peer, '/count', ['hunter2'], 1)).toBe(10)
+
+  await author.succeed(`release drops.ts --back copy ${quickReleaseOptions}`)
+  expect((await peer.status()).replay).toMatchObject({ version: 4, differences: [] })
+  expect(await fetchJson(peer, '/count', ['hunter2'], 1)).toBe(7)
+  expect(await listScratchFolder(peer)).toEqual([])
+})
+
+const rooms = `
+import { defineClass, defineContract, defineUpgrade, query } from '@instar/simulator-runtime'
+import * as z from 'zod'
+const contract = name => defineContract('Rooms', { [name]: query(z.tuple([]), z.boolean()) })
+const initialize = async state => { for (let n = 0; n < 10; n++) await state.put('rooms:' + n, { isArchived: n < 3 }) }
+class Old { isOpen() { return true } }
+class New { isReady() { return true } }
+export const first = defineClass(contract('isOpen'), Old, { initialize })
+const map = async ({ key, value }, { newState }) => { if (!value.isArchived) await newState.put(key + '/general', value) }
+export const twin = more =>
+  defineUpgrade({ from: first, to: defineClass(contract('isReady'), New, { initialize: false }), twin: { map, future: New, past: Old }, ...more })`
+
+it('stops a twin whose `map` skips some entries, unless the authors declare that', async () => {
+  const module = (code: string): string => `import { first, twin } from './rooms.ts'\nexport default ${code}`
+  const author = await AuthorWorkspace.with({
+    'rooms.ts': rooms,
+    'first.ts': module('first'),
+    'skips.ts': module('twin()'),
+    'drops.ts': module(`twin({ drops: ['rooms'] })`)
+  })
+  const [peer] = await author.start('--class first.ts', 1)
+  expect(await author.fail(1, `release skips.ts ${quickReleaseOptions}`)).toContain(
+    'entries: 10 entries before, 7 after'
+  )
+  expect((await peer.status()).running).toMatchObject({ version: 1 })
+  await author.succeed(`release drops.ts ${quickReleaseOptions}`)
+  expect((await peer.status()).running).toMatchObject({ version: 3 })
+})
+
+const tags = `
+import { change, collection, command, defineClass, defineContract, defineUpgrade, query } from '@instar/simulator-runtime'
+import * as z from 'zod'
+const define = Id => {
+  const contract = defineContract('Tags', { put: command(z.tuple([Id, z.string()]), z.void()), get: query(z.tuple([Id]), z.string().nullable()) })
+  return defineClass(contract, class {
+    constructor(ctx) { this.tags = ctx.collections.tags }
+    put(id, tag) { return this.tags.put(String(id), tag) }
+    async get(id) { return (await this.tags.get(String(id))) ?? null }
+  }, { collections: { tags: collection(z.string(), z.string()) } })
+}
+const [Old, New] = [z.int(), z.string().regex(/^n_-?\\d{1,15}$/)]
+export const first = define(Old)
+const changes = [change(Old, New, { up: n => 'n_' + n, down: id => Number(id.slice(2)) })]
+export const upgrade = more => defineUpgrade({ from: first, to: define(New), changes, ...more })`
+
+it('stops a conversion that hides records from a recent query, unless it declares that', async () => {
+  const module = (code: string): string => `import { first, upgrade } from './tags.ts'\nexport default ${code}`
+  const author = await AuthorWorkspace.with({
+    'tags.ts': tags,
+    'first.ts': module('first'),
+    'hides.ts': module('upgrade()'),
+    'declares.ts': module(`upgrade({ loses: { get: 'the old tags' } })`)
+  })
+  const [peer] = await author.start('--class first.ts', 1)
+  await peer.until('serves', ({ served }) => served !== undefined)
+  await peer.control.call({ method: 'put', args: [1, 'hunter2'], version: 1, timeoutMs: 20_000 })
+  expect(await fetchJson(peer, '/get', [1])).toBe('hunter2')
+
+  expect(await author.fail(1, `release hides.ts --no-check ${quickReleaseOptions}`)).toContain(
+    'get has another result after the conversion'
+  )
+  expect(JSON.stringify(await peer.status())).not.toContain('hunter2')
+  expect(await fetchJson(peer, '/get', [1], 1)).toBe('hunter2')
+
+  await author.succeed(`release declares.ts --no-check ${quickReleaseOptions}`)
 })

@@ -1,4 +1,4 @@
-// These tests only generate a project. Installing and running it is covered by test/docs/first-steps.long.test.ts.
+// These tests only generate a project. Installing and running it is covered by test/docs/first-steps.weekly.test.ts.
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

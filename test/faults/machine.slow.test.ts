@@ -1,3 +1,0 @@
-import { declareMachineFaultTests } from './machine.js'
-
-declareMachineFaultTests('slow')
