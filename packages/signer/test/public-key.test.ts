@@ -1,7 +1,8 @@
-import { createPublicKey, generateKeyPairSync } from 'node:crypto'
+import { createPublicKey, generateKeyPairSync, sign } from 'node:crypto'
 import type { Json } from '@instar/formats'
 import { describe, expect, it } from 'vitest'
 import { hashCanonicalJson, type JsonObject } from '../src/metadata/canonical-json.js'
+import { parseSignatures } from '../src/metadata/document.js'
 import {
   createPublicKeyFromText,
   isValidSignature,
@@ -27,7 +28,17 @@ describe.each(signatureSchemes)('a key for %s', scheme => {
     expect(isValidSignature(pair.key, bytes, sig)).toBe(true)
     expect(isValidSignature(pair.key, Buffer.from('other'), sig)).toBe(false)
     expect(isValidSignature(createKeyPair(scheme).key, bytes, sig)).toBe(false)
-    for (const other of [sig.toUpperCase(), `${sig}00`, `${sig}zz`, sig.slice(2), ''])
+    for (const other of [
+      sig.toUpperCase(),
+      `${sig}0`,
+      `${sig}00`,
+      `${sig}zz`,
+      `${sig}\n`,
+      ` ${sig}`,
+      `0x${sig}`,
+      sig.slice(2),
+      ''
+    ])
       expect(isValidSignature(pair.key, bytes, other)).toBe(false)
   })
 
@@ -111,4 +122,45 @@ it.each([
 it('a key whose point is not on the curve verifies nothing', () => {
   const key = createPublicKeyFromText('ed25519', `02${'00'.repeat(31)}`)
   expect(isValidSignature(key, bytes, '00'.repeat(64))).toBe(false)
+})
+
+describe('an ECDSA signature', () => {
+  const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'prime256v1' })
+  const key = toCanonicalPublicKey(publicKey)
+
+  it('is read from a document and verified at each usual length', () => {
+    // DER adds a byte to each of the two integers whose first bit is set.
+    const missing = new Set([70, 71, 72])
+    while (missing.size > 0) {
+      const sig = sign('sha256', bytes, privateKey).toString('hex')
+      expect(parseSignatures([{ keyid: key.keyId, sig }])).toMatchObject({ verdict: 'accept' })
+      expect(isValidSignature(key, bytes, sig)).toBe(true)
+      missing.delete(sig.length / 2)
+    }
+  })
+
+  it('is refused with another hash function, or outside DER', () => {
+    const others = [
+      sign('sha512', bytes, privateKey),
+      sign('sha256', bytes, { key: privateKey, dsaEncoding: 'ieee-p1363' })
+    ]
+    for (const other of others) expect(isValidSignature(key, bytes, other.toString('hex'))).toBe(false)
+  })
+
+  it('is refused without an exception if the point of the key is not on the curve', () => {
+    const text = key.public.replace(/\n.{8}(?=.{50}==)/, '\nAAAAAAAA')
+    const sig = sign('sha256', bytes, privateKey).toString('hex')
+    expect(isValidSignature(createPublicKeyFromText(key.scheme, text), bytes, sig)).toBe(false)
+  })
+})
+
+it.each([
+  ['upper-case digits', 'AB'.repeat(64)],
+  ['an odd number of digits', `${'ab'.repeat(64)}0`],
+  ['other characters at its end', `${'ab'.repeat(64)}zz`],
+  ['a prefix', `0x${'ab'.repeat(64)}`],
+  ['too few bytes', 'ab'.repeat(7)],
+  ['too many bytes', 'ab'.repeat(73)]
+])('a document cannot contain a signature with %s', (_, sig) => {
+  expect(parseSignatures([{ keyid: '0'.repeat(64), sig }])).toMatchObject({ verdict: 'reject' })
 })
