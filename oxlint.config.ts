@@ -133,7 +133,14 @@ export default defineConfig({
       files: tests,
       rules: {
         // In a test, a wrong `!` assertion only makes the test fail.
-        'typescript/no-non-null-assertion': 'off'
+        'typescript/no-non-null-assertion': 'off',
+        // Tests need no type annotations, so their values may have the type `any`.
+        ...Object.fromEntries(
+          ['argument', 'assignment', 'call', 'member-access', 'return'].map(use => [
+            `typescript/no-unsafe-${use}`,
+            'off'
+          ])
+        )
       }
     },
     {

@@ -3,6 +3,7 @@
 //   node scripts/check.mjs [name …]
 
 import { spawn } from 'node:child_process'
+import { globSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
@@ -10,7 +11,12 @@ const root = dirname(dirname(fileURLToPath(import.meta.url)))
 
 const checks = {
   lint: ['oxlint'],
-  types: ['node', 'node_modules/@typescript/native/bin/tsc'],
+  types: [
+    'node',
+    'node_modules/@typescript/native/bin/tsc',
+    '--build',
+    ...globSync('packages/*/tsconfig.json', { cwd: root })
+  ],
   arrows: ['depcruise', '--config', '.dependency-cruiser.js', 'packages', 'test'],
   documented: ['typedoc', '--emit', 'none', '--logLevel', 'Warn'],
   unused: ['knip', '--no-progress', '--no-config-hints'],
