@@ -10,6 +10,8 @@ declare -A packages=([busybox]=busybox-static [bwrap]=bubblewrap [caddy]=caddy [
   [lsof]=lsof [ps]=procps)
 # A test fails if its tool is missing. Outside CI, it is skipped (test/fixtures/needs.ts).
 export INSTAR_REQUIRE_TOOLS=${INSTAR_REQUIRE_TOOLS:-1}
+# The output of the tests goes into a log, and Vitest would colour it.
+export NO_COLOR=1
 
 seconds_max=$((60 * ${CI_MINUTES:-$minutes}))
 seconds_to_end=15 # between the signal that ends a step and the one that kills it
@@ -62,19 +64,14 @@ measure_cpu_times() {
   : > "$INSTAR_CPU_TIMES"
 }
 
-# Prints the last words of the report, and can fail the job. .ci/long replaces this function.
-verdict() { :; }
-
 report() {
-  local code=$? words
-  words=$(verdict) || failed+=(verdict)
+  local code=$?
   [[ $code = 0 || ${#failed[@]} -gt 0 ]] || failed+=("exit code $code")
   # Repeat the failed tests, because a CI server may show only the end of the output. A property test has its real error in the cause.
-  sed 's/\x1b\[[0-9;]*m//g; /^$/d' "$log" | grep -A 7 -E '^ FAIL |^Caused by: |Unhandled (Error|Rejection) ' | cut -c 1-300 | head -n 40 || true
+  sed '/^$/d' "$log" | grep -A 7 -E '^ FAIL |^Caused by: |Unhandled (Error|Rejection) ' | cut -c 1-300 | head -n 40 || true
   rm "$log"
   echo "--- $([ ${#failed[@]} = 0 ] && echo 'all passed' || echo "failed: ${failed[*]}"), after $SECONDS s of $seconds_max"
   printf -- '---   %s\n' "${steps[@]}"
-  [ -z "$words" ] || echo "$words"
   [ ${#failed[@]} = 0 ] || exit $((code > 0 ? code : 1))
 }
 trap report EXIT

@@ -1,5 +1,5 @@
 // A reporter for vitest. It prints the errors of a file as soon as that file ends. Vitest's own reporter prints them when all files have
-// ended. In .ci/long, that is hours later, and a job that is stopped would never show them.
+// ended. In .ci/long, that can be an hour later, and a job that is stopped would never show them.
 
 export default class PrintFailures {
   onTestModuleEnd(module) {

@@ -2,27 +2,33 @@
 // file's path. So no file is in two shards, and a new file joins the shard of its folder.
 //
 //   node scripts/shards.mjs list            prints each shard with its subject
-//   node scripts/shards.mjs files WORD …    prints the files of a shard, or the files that these arguments of vitest select
+//   node scripts/shards.mjs files WORD …    prints the files of these shards, and those whose path contains one of the other words
+//   node scripts/shards.mjs turn SEED       prints the files of a plain run, which has a seventh of the weekly ones
 //   node scripts/shards.mjs code FILE …     prints these test files, and the test modules that they import
 //   node scripts/shards.mjs times FILE      prints the slowest files and the time of each shard, from a file of record-file-times.mjs
-//   node scripts/shards.mjs check [folder]  fails if a file has no shard, or a path is listed twice or has no file
+//   node scripts/shards.mjs check [folder]  fails if a file has no shard, a shard is too long, or a path is listed twice or has no file
 
 import { execFileSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { listTestCode } from './test-inputs.mjs'
+import { selectTurn } from './rotation.mjs'
+
+/** The processor time of a shard. Two cores of half the speed need 30 minutes for it. */
+const shardSecondsMax = 1800
 
 const home = dirname(dirname(fileURLToPath(import.meta.url)))
 const [action, ...words] = process.argv.slice(2)
 const root = action === 'check' ? resolve(words[0] ?? home) : home
 const shards = JSON.parse(readFileSync(join(root, '.ci/shards.json'), 'utf8'))
+const kept = JSON.parse(readFileSync(join(root, '.ci/times/long.json'), 'utf8')).seconds
+const secondsOf = file => kept[relative(root, file)] ?? 0
 const entries = Object.entries(shards)
   .flatMap(([shard, { paths }]) => paths.map(path => ({ shard, path })))
   .sort((a, b) => b.path.length - a.path.length)
 const entryOf = file => entries.find(({ path }) => relative(root, file).startsWith(path))
 
-const actions = { list, files, code, times, check }
+const actions = { list, files, turn, code, times, check }
 if (!Object.hasOwn(actions, action)) {
   console.error(`unknown action: ${action}; choose from ${Object.keys(actions).join(', ')}`)
   process.exit(2)
@@ -36,15 +42,33 @@ function list() {
 }
 
 function files() {
-  const [shard, ...rest] = words
-  return Object.hasOwn(shards, shard)
-    ? longFiles(rest).filter(file => entryOf(file)?.shard === shard)
-    : longFiles(words)
+  const all = longFiles()
+  const select = word =>
+    all.filter(file =>
+      Object.hasOwn(shards, word) ? entryOf(file)?.shard === word : relative(root, file).includes(word)
+    )
+  const unknown = words.find(word => select(word).length === 0)
+  if (unknown === undefined) return words.length === 0 ? all : [...new Set(words.flatMap(select))]
+  console.error(`"${unknown}" is neither a shard nor in the path of a file of the long job; see .ci/long --help`)
+  process.exit(2)
+}
+
+function turn() {
+  const { true: weekly = [], false: others = [] } = Object.groupBy(longFiles(), file =>
+    file.endsWith('.weekly.test.ts')
+  )
+  return [...others, ...selectTurn(weekly, secondsOf, Number(words[0]))]
 }
 
 function code() {
-  // The file of `needs` names every tool.
-  return listTestCode(words).filter(file => !file.endsWith('/needs.ts'))
+  const found = new Set(words)
+  for (const file of found)
+    for (const [, name] of readFileSync(file, 'utf8').matchAll(/from '(\..+)\.js'$/gm)) {
+      const path = join(dirname(file), `${name}.ts`)
+      // The file of `needs` names every tool.
+      if (existsSync(path) && !relative(root, path).includes('/src/') && !path.endsWith('/needs.ts')) found.add(path)
+    }
+  return [...found]
 }
 
 function times() {
@@ -56,7 +80,7 @@ function times() {
     [...Map.groupBy(all, nameOf)]
       .sort(([, a], [, b]) => sum(b, 'shareMs') - sum(a, 'shareMs'))
       .map(([name, files]) => row(name, files))
-  const searches = all.filter(({ file }) => !file.endsWith('.long.test.ts'))
+  const searches = all.filter(({ file }) => !/\.(long|weekly)\.test\.ts$/.test(file))
   return [
     '      ran    share  (files that run together share that time, so the shares add up to the time of the tests)',
     ...slowest(({ file, isRunning }) => `${relative(root, file)}${isRunning ? ' (did not end)' : ''}`).slice(0, 30),
@@ -85,7 +109,7 @@ function readTimes(path) {
 }
 
 function check() {
-  const all = longFiles([])
+  const all = longFiles()
   const used = new Set(all.map(entryOf))
   return [
     ...all
@@ -94,13 +118,24 @@ function check() {
     // The second of two equal paths gets no file either.
     ...entries
       .filter(entry => !used.has(entry))
-      .map(({ shard, path }) => `${path}: the shard ${shard} gets no file by this path; remove it from .ci/shards.json`)
+      .map(
+        ({ shard, path }) => `${path}: the shard ${shard} gets no file by this path; remove it from .ci/shards.json`
+      ),
+    ...[...Map.groupBy(all, file => entryOf(file)?.shard)]
+      .map(([shard, files]) => [shard, Math.round(files.reduce((sum, file) => sum + secondsOf(file), 0))])
+      .filter(([, seconds]) => seconds > shardSecondsMax)
+      .map(
+        ([shard, seconds]) =>
+          `${shard}: the shard takes ${seconds} processor seconds; split it into shards of at most ${shardSecondsMax}`
+      )
   ]
 }
 
-function longFiles(args) {
-  const vitest = [join(home, 'node_modules/vitest/vitest.mjs'), 'list', ...args, '--filesOnly', '--mode', 'large']
+function longFiles() {
+  const vitest = [join(home, 'node_modules/vitest/vitest.mjs'), 'list', '--filesOnly', '--mode', 'large']
   const places = ['--root', root, '--config', join(home, 'vitest.config.ts')]
   const json = execFileSync(process.execPath, [...vitest, ...places, '--json'], { cwd: root, encoding: 'utf8' })
-  return JSON.parse(json).map(({ file }) => file)
+  return JSON.parse(json)
+    .map(({ file }) => file)
+    .sort()
 }

@@ -7,8 +7,8 @@ import { createHash } from 'node:crypto'
 export const isSampledRun = process.env['INSTAR_BUDGET'] === 'drawn'
 
 /**
- * The seed for all random choices of a test run. The results show it, and `INSTAR_SEED` sets it, so that you can repeat a run. `.ci/long`
- * sets a new one each time. Otherwise it changes every day, so that more cases are tested over time.
+ * The seed for all random choices of a test run. The results show it, and `INSTAR_SEED` sets it, so that you can repeat a run. Otherwise
+ * it changes every day, so that more cases are tested over time.
  */
 export const seed = process.env['INSTAR_SEED'] ?? new Date().toISOString().slice(0, 10)
 

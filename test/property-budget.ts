@@ -5,7 +5,7 @@ import * as fc from 'fast-check'
  * The total minutes that all property tests take on two cores, for each budget. `normal` and `large` are estimates, and `drawn` is the time
  * that `.ci/long` allows. That job prints the actual time; if it is too long, raise `large`.
  */
-export const searchMinutes = { normal: 5, drawn: 20, large: 130 }
+export const searchMinutes = { normal: 3, drawn: 6, large: 130 }
 type Budget = keyof typeof searchMinutes
 
 // vitest.config.ts sets this variable according to its mode.
@@ -31,7 +31,7 @@ export function budget<T>(normal: T, large: T): T {
 
 /**
  * The seed of all random cases. The main CI job always uses the same one, so that its result depends only on the commit. The long job uses
- * a new one each time. `INSTAR_SEED` sets the seed.
+ * a new one each day. `INSTAR_SEED` sets the seed.
  */
 function propertySeed(): { seed?: number } {
   const name = process.env['INSTAR_SEED'] ?? (isLarge ? undefined : 'main')

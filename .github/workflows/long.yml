@@ -35,7 +35,7 @@ jobs:
       SHARD: ${{ matrix.shard }}
     # ci.yml explains this container.
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -43,8 +43,7 @@ jobs:
           persist-credentials: false
           # One test builds the last release from the history.
           fetch-depth: 0
-      - name: Install micromamba for .ci/fetch-software
-        if: matrix.shard == 'software'
+      - name: Install micromamba for Docker Compose and .ci/fetch-software
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -1,14 +1,18 @@
-import { join } from 'node:path'
+import { globSync, readFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'
 import { createFolderWithFiles, repository, runScript } from './run-script.js'
 
 const script = join(repository, 'scripts/shards.mjs')
 
-test('the check of the shards finds a file without a shard, and paths that are unused or listed twice', async () => {
+test('the check of the shards finds a file without a shard, a shard that is too long, and paths that are unused or listed twice', async () => {
   const folder = createFolderWithFiles({
     '.ci/shards.json': JSON.stringify({
       one: { paths: ['test/a/', 'test/gone/'] },
       two: { paths: ['test/a/b.', 'test/a/'] }
+    }),
+    '.ci/times/long.json': JSON.stringify({
+      seconds: { 'test/a/a.long.test.ts': 1801, 'test/a/b.long.test.ts': 1800 }
     }),
     ...Object.fromEntries(['a/a', 'a/b', 'new/c'].map(name => [`test/${name}.long.test.ts`, '']))
   })
@@ -18,9 +22,39 @@ test('the check of the shards finds a file without a shard, and paths that are u
     [
       'test/new/c.long.test.ts: no shard runs it',
       'test/gone/: the shard one gets no file by this path',
-      'test/a/: the shard two gets no file by this path'
+      'test/a/: the shard two gets no file by this path',
+      'one: the shard takes 1801 processor seconds'
     ]
   ])
+})
+
+test('a plain run has every long file and some weekly ones, and a shard has all of its files', async () => {
+  const list = async (...args: string[]) => (await runScript([script, ...args], repository)).output.trim().split('\n')
+  const [plain, all] = [await list('turn', '3'), await list('files')]
+  const isWeekly = (file: string) => file.includes('.weekly.')
+  expect(plain.filter(file => !isWeekly(file))).toEqual(all.filter(file => !isWeekly(file)))
+  expect(plain.filter(isWeekly).length).toBeGreaterThan(0)
+  expect(plain.filter(isWeekly).length).toBeLessThan(all.filter(isWeekly).length / 2)
+  expect(new Set(await list('files', 'systemd', 'faults/walks'))).toEqual(
+    new Set(all.filter(file => /test\/(systemd\/|faults\/walks)/.test(file)))
+  )
+})
+
+test('a word that selects nothing is an error, also beside a shard', async () => {
+  const { code, output } = await runScript([script, 'files', 'kills', 'kils'], repository)
+  expect([code, output]).toEqual([2, expect.stringContaining('"kils" is neither a shard')])
+})
+
+test('CONTRIBUTING.md names shards for each package, and each shard for some package', () => {
+  const read = (path: string) => readFileSync(join(repository, path), 'utf8')
+  const rows = [
+    ...read('CONTRIBUTING.md')
+      .split('| package | shards |')[1]!
+      .matchAll(/^\| (`.*`) \| (`.*`) \|$/gm)
+  ]
+  const listColumn = (column: number) => new Set(rows.flatMap(row => row[column]!.match(/[\w-]+/g)!))
+  expect(listColumn(1)).toEqual(new Set(globSync('*/package.json', { cwd: join(repository, 'packages') }).map(dirname)))
+  expect(listColumn(2)).toEqual(new Set(Object.keys(JSON.parse(read('.ci/shards.json')))))
 })
 
 test('the report divides the time among the files that ran together', async () => {

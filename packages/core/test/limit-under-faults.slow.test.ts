@@ -117,7 +117,7 @@ it(
   async () => {
     await fc.assert(
       fc.property(fc.noBias(fc.nat()), seed => runStorm(seed)),
-      { numRuns: propertyRuns(30, 10_000), endOnFailure: true }
+      { numRuns: propertyRuns(15, 10_000), endOnFailure: true }
     )
   }
 )
