@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { afterClass, all, any, at, canary, eager, firstThen, rolling } from '../../src/index.js'
+import { afterClass, all, any, at, canary, eager, firstThen, rolling, wait } from '../../src/index.js'
 import { localPeer, otherPeer, runSchedule } from '../facts.js'
 
 describe('canary', () => {
@@ -97,11 +97,18 @@ describe('combined strategies', () => {
     expect(runSchedule(all(eager(), one), localPeer(), []).decision).toBe('upgrade')
   })
 
-  it('`all` needs less than a second of processor time if a part waits for 40,000 peers', () => {
-    const many = Array.from({ length: 40_000 }, (_, i) => otherPeer(`${100_000 + i}`.padStart(52, 'p'), 'trial'))
-    const before = process.cpuUsage()
-    expect(runSchedule(all(one, later), localPeer(), many).decision).toBe('wait')
-    expect(process.cpuUsage(before).user).toBeLessThan(1_000_000)
+  it('`all` reads the list of each part only a few times, however many peers it names', () => {
+    const peers = Array.from({ length: 1000 }, (_, i) => `p${i}`)
+    let reads = 0
+    const waitsFor = new Proxy(peers, {
+      get(target, key): unknown {
+        reads++
+        return Reflect.get(target, key)
+      }
+    })
+    const part = () => wait('for many', { waitsFor })
+    expect(runSchedule(all(part, part), localPeer())).toMatchObject({ waitsFor: peers })
+    expect(reads).toBeLessThan(20 * peers.length)
   })
 
   it('`any` upgrades if one part allows it', () => {

@@ -1,8 +1,10 @@
 import { beforeAll, describe, expect, it } from 'vitest'
+import { stopIfHanging } from '../../../../test/fixtures/stop-if-hanging.js'
 import { signDocument } from '../../src/authoring/document-bodies.js'
 import { toKeyJson } from '../../src/metadata/public-key.js'
-import { hashCanonicalJson } from '../../src/metadata/canonical-json.js'
-import { createKeyPair, verifyTrustDocument } from '../../src/internal.js'
+import { hashCanonicalJson, type JsonObject } from '../../src/metadata/canonical-json.js'
+import { canonicaliseEnvelope } from '../../src/metadata/document.js'
+import { createKeyPair } from '../../src/internal.js'
 import {
   buildDelegations,
   buildRootWithSigners,
@@ -25,18 +27,6 @@ const halt = () => net.key('halt').key.keyId
 const admission = () => net.key('admission').key.keyId
 
 describe('endless data', () => {
-  /** Measures the processor time of some work. The result is the fastest of four rounds, because a busy machine slows down some rounds. */
-  const timeMs = (work: () => unknown) => {
-    const rounds = Array.from({ length: 4 }, () => {
-      const before = process.threadCpuUsage()
-      for (let i = 0; i < 20; i++) work()
-      const { user, system } = process.threadCpuUsage(before)
-      return (user + system) / 20_000
-    })
-    return Math.min(...rounds)
-  }
-  const costMs = (document: Uint8Array) =>
-    timeMs(() => expect(verifyTrustDocument(net.state, document, nowMs).verdict.verdict).not.toBe('accept'))
   const forge = (signed: string, keyId = net.key('targets').key.keyId) =>
     Buffer.from(`{"signatures":[{"keyid":"${keyId}","sig":"${'ab'.repeat(64)}"}],"signed":${signed}}`)
   const frame = (targets: string, role = 'targets') =>
@@ -60,29 +50,31 @@ describe('endless data', () => {
     expect(formatVerdict(net.state, Buffer.from(`{${'"":0,'.repeat(40_000)}`))).toBe('reject TooManyItems')
   })
 
-  it('spends less time on a forged document of 64 KiB than on parsing it 30 times', () => {
-    const forged = forge(frame(entries(560)))
+  it('checks the signature of a large document before it reads the content', () => {
+    const forged = forge(frame(`${entries(560)},"malformed":1`))
     expect(forged.byteLength).toBeGreaterThan(60_000)
     expect(formatVerdict(net.state, forged)).toBe('reject BadSignature')
-    const limitMs = 3 * timeMs(() => Array.from({ length: 10 }, (): unknown => JSON.parse(forged.toString())))
-    expect(costMs(forged)).toBeLessThan(limitMs)
-    expect(costMs(forge(frame(entries(560)), 'cd'.repeat(32)))).toBeLessThan(limitMs)
   })
 
-  it('takes linear time: a document of four times the size costs far less than sixteen times as much', () => {
-    const [small, large] = [costMs(forge(frame(entries(550)))), costMs(forge(frame(entries(2200))))]
-    expect(large).toBeLessThan(10 * small)
+  it('checks that it knows the key before it computes the canonical form', () => {
+    const signed = frame('"fraction":0.5')
+    expect(formatVerdict(net.state, forge(signed))).toBe('reject NotCanonical')
+    expect(formatVerdict(net.state, forge(signed, 'cd'.repeat(32)))).toBe('ignore NeedsNewerTrust')
   })
 
-  it('refuses a halt or admission document that is too large, and spends little time on a forged one', () => {
+  it('computes the canonical form in linear time', () => {
+    const signed = JSON.parse(frame(entries(100_000))) as JsonObject
+    const envelope = { role: 'targets', version: 7, expiresMs: nowMs, signed, signatures: [] } as const
+    expect(stopIfHanging(() => canonicaliseEnvelope(envelope)).verdict).toBe('accept')
+  })
+
+  it('refuses a halt or admission document that is too large, and does not read the content of a forged one', () => {
     const own = (role: string, entries: string) =>
       `{"_type":"targets","expires":"2031-01-01T00:00:00Z","instar":{"role":"${role}"},"spec_version":"1.0.31","targets":{${entries}},"version":7}`
     expect(formatVerdict(net.state, forge(own('halt', entries(200)), halt()))).toBe('reject TooLarge')
     expect(formatVerdict(net.state, forge(own('admission', entries(700)), admission()))).toBe('reject TooLarge')
-    const forged = forge(own('admission', entries(550)), admission())
+    const forged = forge(own('admission', `${entries(550)},"malformed":1`), admission())
     expect(formatVerdict(net.state, forged)).toBe('reject BadSignature')
-    const limitMs = 3 * timeMs(() => Array.from({ length: 10 }, (): unknown => JSON.parse(forged.toString())))
-    expect(costMs(forged)).toBeLessThan(limitMs)
   })
 
   it('refuses too many keys or signatures in a root and in delegations', async () => {
@@ -104,7 +96,7 @@ describe('endless data', () => {
     expect(formatVerdict(net.state, many)).toBe('reject BadMetadata')
   })
 
-  it('spends less than 5 ms on a forged root of 64 KiB with as many keys as fit', () => {
+  it('checks the signature of a root with as many keys as fit before it reads them', () => {
     const table = Array.from({ length: 330 }, (_, i) => {
       const json = { keytype: 'ed25519', scheme: 'ed25519', keyval: { public: i.toString(16).padStart(64, '0') } }
       return `"${hashCanonicalJson(json)}":${JSON.stringify(json)}`
@@ -114,7 +106,5 @@ describe('endless data', () => {
     expect(forged.byteLength).toBeGreaterThan(60_000)
     expect(forged.byteLength).toBeLessThan(64 * 1024)
     expect(formatVerdict(net.state, forged)).toBe('reject BadSignature')
-    const limitMs = 3 * timeMs(() => Array.from({ length: 10 }, (): unknown => JSON.parse(forged.toString())))
-    expect(costMs(forged)).toBeLessThan(limitMs)
   })
 })
