@@ -7,8 +7,10 @@ import { encodeValue } from '../../src/codec/codec.js'
 import type { OutgoingCall } from '../../src/host-types.js'
 import { defineClass, defineContract, query } from '../../src/index.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
-import { hangingCall, ledger, ledger2, ledgerV1, ledgerV2 } from '../fixtures/ledger.js'
+import { hangingCall, ledger, ledger2, ledgerV1, ledgerV2, untilCommandHangs } from '../fixtures/ledger.js'
+import { createManualDeadlines } from '../fixtures/manual-deadlines.js'
 
+const deadlines = createManualDeadlines()
 let directory: string
 let object: TestObject
 let outgoing: OutgoingCall[]
@@ -20,6 +22,7 @@ beforeEach(async () => {
     versions: [ledgerV1, ledgerV2],
     directory,
     overrides: {
+      deadlines,
       limits: { futureCommandMsMax: 100 },
       outgoing: async call => {
         outgoing.push(call)
@@ -67,8 +70,11 @@ describe('commands', () => {
   })
 
   it('that never answer are ended at their deadline and cannot write afterwards', async () => {
+    const hangs = untilCommandHangs()
     const hanging = object.call(1, 'hang', [], { remainingMs: 30 })
     const next = object.at(1, ledger).move(1)
+    await hangs
+    deadlines.skip(30)
     await expect(hanging).rejects.toEqual(code('DeadlineExceeded'))
     expect(await next).toBe(49)
     hangingCall.release()
@@ -79,15 +85,23 @@ describe('commands', () => {
 
   it("of a version that does not run yet have a short time limit, whatever their callers' deadline (P2)", async () => {
     await object.introduce(2)
+    const hangs = untilCommandHangs()
     const hanging = object.call(2, 'hang', [], { remainingMs: 3_600_000 })
     const next = object.at(1, ledger).move(1)
+    await hangs
+    deadlines.skip(100)
     await expect(hanging).rejects.toEqual(code('DeadlineExceeded'))
     expect(await next).toBe(49)
   })
 
   it('whose deadline passes while they are queued never run', async () => {
+    const hangs = untilCommandHangs()
     const hanging = object.call(1, 'hang', [], { remainingMs: 200 })
-    await expect(object.call(1, 'move', [1], { remainingMs: 20 })).rejects.toEqual(code('DeadlineExceeded'))
+    const queued = object.call(1, 'move', [1], { remainingMs: 20 })
+    await hangs
+    deadlines.skip(20)
+    await expect(queued).rejects.toEqual(code('DeadlineExceeded'))
+    deadlines.skip(200)
     await expect(hanging).rejects.toEqual(code('DeadlineExceeded'))
     expect(await both()).toEqual([50, 50])
   })
@@ -120,7 +134,10 @@ describe('queries', () => {
 
   it('that never answer are ended at their deadline, and their signal aborts', async () => {
     hangingCall.aborted = false
-    await expect(object.call(1, 'hangQuery', [], { remainingMs: 20 })).rejects.toEqual(code('DeadlineExceeded'))
+    const hanging = object.call(1, 'hangQuery', [], { remainingMs: 20 })
+    await new Promise(resolve => setImmediate(resolve))
+    deadlines.skip(20)
+    await expect(hanging).rejects.toEqual(code('DeadlineExceeded'))
     expect(hangingCall.aborted).toBe(true)
     expect(object.host.stats().running).toBe(0)
   })
@@ -227,7 +244,10 @@ describe('drain', () => {
   it('cuts off calls that take too long, and rolls back their changes', async () => {
     const calls = [object.call(1, 'hang', []), object.call(1, 'hangQuery', []), object.call(1, 'move', [1])]
     const outcomes = Promise.allSettled(calls)
-    expect(await object.host.drain(20)).toEqual({ cut: 3 })
+    const drained = object.host.drain(20)
+    await untilCommandHangs()
+    deadlines.skip(20)
+    expect(await drained).toEqual({ cut: 3 })
     for (const outcome of await outcomes) expect(outcome).toMatchObject({ reason: { code: 'Upgrading' } })
     await object.restart()
     expect(await both()).toEqual([50, 50])

@@ -4,8 +4,10 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { SimulationObjectFailure } from '../../src/peer.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
-import { createRegisterVersions, hangingShadow, type Versions } from '../fixtures/registers.js'
+import { createManualDeadlines } from '../fixtures/manual-deadlines.js'
+import { createRegisterVersions, hangingShadow, passDeadlinesAtHang, type Versions } from '../fixtures/registers.js'
 
+const deadlines = createManualDeadlines()
 let directory: string
 let object: TestObject
 let failed: SimulationObjectFailure[]
@@ -22,7 +24,7 @@ afterEach(async () => {
 })
 
 async function create(versions: Versions, keepBefore = false): Promise<void> {
-  const overrides = { onSimulationFailed: (each: SimulationObjectFailure) => failed.push(each) }
+  const overrides = { deadlines, onSimulationFailed: (each: SimulationObjectFailure) => failed.push(each) }
   object = await createTestObject({ versions, directory, keepBefore, overrides })
 }
 
@@ -73,6 +75,7 @@ describe('an interceptor', () => {
     "that fails on a command of its delegate's version is withdrawn, and the call runs once (%s)",
     async how => {
       await intercepted()
+      passDeadlinesAtHang(deadlines, 150)
       expect(await object.call(2, 'put2', [how, [1]], { remainingMs: 300 })).toEqual([])
       expect(await object.call(2, 'get', [how])).toEqual([1])
       expect(await object.call(2, 'recorded', [])).toEqual([])

@@ -19,8 +19,10 @@ import {
 } from '../../src/index.js'
 import { createTestObject, type TestObject, type TestObjectInit } from '../../src/testing/index.js'
 import { asProgram } from '../fixtures/as-program.js'
+import { createManualDeadlines } from '../fixtures/manual-deadlines.js'
 import { spyOnSyncedWrites } from '../fixtures/synced-writes.js'
 
+const deadlines = createManualDeadlines()
 let directory: string
 let object: TestObject
 /** Stands for the program's files. */
@@ -38,7 +40,7 @@ afterEach(async () => {
 })
 
 const start = async (versions: TestObjectInit['versions']) =>
-  (object = await createTestObject({ versions, directory, programPort: 1 }))
+  (object = await createTestObject({ versions, directory, programPort: 1, overrides: { deadlines } }))
 
 /** Two promises control a hanging method: the method resolves `reached`, and then waits until the test resolves `pause`. */
 let reached: PromiseWithResolvers<void>
@@ -150,6 +152,7 @@ describe('a command of a program', () => {
   it('is notified when its time is over, and the next one waits until it has ended', async () => {
     await start([v1])
     const session = await object.openSession()
+    void reached.promise.then(() => deadlines.skip(50))
     await expect(object.call(1, 'addSlowly', ['late'], { remainingMs: 50, session })).rejects.toMatchObject({
       code: 'DeadlineExceeded',
       detail: { executed: 'unknown' }

@@ -4,8 +4,10 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { SimulationObjectFailure } from '../../src/peer.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
-import { createRegisterVersions, hangingShadow } from '../fixtures/registers.js'
+import { createManualDeadlines } from '../fixtures/manual-deadlines.js'
+import { createRegisterVersions, hangingShadow, passDeadlinesAtHang } from '../fixtures/registers.js'
 
+const deadlines = createManualDeadlines()
 let directory: string
 let object: TestObject
 let failed: SimulationObjectFailure[]
@@ -22,12 +24,12 @@ afterEach(async () => {
 })
 
 /** Creates an object that runs version 3. Simulation objects serve versions 1, 2, 4 and 5. */
-async function middle(keepBefore = false): Promise<void> {
+async function middle({ keepBefore = false, hasRealClock = false } = {}): Promise<void> {
   object = await createTestObject({
     versions: createRegisterVersions(5),
     directory,
     keepBefore,
-    overrides: { onSimulationFailed: each => failed.push(each) }
+    overrides: { onSimulationFailed: each => failed.push(each), ...(!hasRealClock && { deadlines }) }
   })
   await object.upgrade(3)
   await object.introduce(5)
@@ -148,6 +150,7 @@ describe('a shadow that fails', () => {
     'before the upgrade withdraws its simulation object and those that delegate to it, and affects nothing else (%s)',
     async how => {
       await middle()
+      passDeadlinesAtHang(deadlines, 1000)
       const answer = object.call(3, 'put3', [`${how}@4`, [1]], { remainingMs: 2000 })
       expect(await answer).toEqual([])
       hangingShadow.release()
@@ -177,8 +180,8 @@ describe('a shadow that fails', () => {
     ['k', []],
     ['hang@4', [{ revision: 4 }]]
   ])('gets more time while other work blocks the host (%s)', async (key, failures) => {
-    await middle()
-    const answer = object.call(3, 'put3', [key, [1]], { remainingMs: 14_000 })
+    await middle({ hasRealClock: true })
+    const answer = object.call(3, 'put3', [key, [1]], { remainingMs: 3_600_000 })
     await new Promise(resolve => setImmediate(resolve))
     block(1100)
     const blocking = setInterval(block, 1, 20)
@@ -193,6 +196,7 @@ describe('a shadow that fails', () => {
     "because its caller's time has run out fails the call, so a short deadline withdraws no version (%s)",
     async (key, remainingMs) => {
       await middle()
+      passDeadlinesAtHang(deadlines, remainingMs)
       await expect(object.call(3, 'put3', [key, [1]], { remainingMs })).rejects.toEqual(code('DeadlineExceeded'))
       hangingShadow.release()
       expect(await object.call(3, 'get', [key])).toBeUndefined()
@@ -234,6 +238,7 @@ describe('a shadow that fails', () => {
     async how => {
       await middle()
       const revision = how === 'opaque' ? 1 : 2
+      passDeadlinesAtHang(deadlines, 1499)
       const options = { session: await object.openSession(), remainingMs: 1500 }
       await expect(object.call(4, 'put4', [`${how}@2`, [1]], options)).rejects.toMatchObject({
         code: 'Upgrading',
@@ -250,7 +255,7 @@ describe('a shadow that fails', () => {
   )
 
   it('on trial rolls back the call on both sides, and the call fails with Upgrading', async () => {
-    await middle(true)
+    await middle({ keepBefore: true })
     await put(3, 'k')
     await expect(put(3, 'throw@2')).rejects.toEqual(code('Upgrading'))
     expect(await object.call(3, 'get', ['throw@2'])).toBeUndefined()

@@ -4,8 +4,10 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { createTestObject, type TestCall, type TestObject } from '../../src/testing/index.js'
 import { bank, bankV1, bankV2, until } from '../fixtures/bank.js'
-import { hangingCall, ledger, ledgerV1, ledgerV2 } from '../fixtures/ledger.js'
+import { hangingCall, ledger, ledgerV1, ledgerV2, untilCommandHangs } from '../fixtures/ledger.js'
+import { createManualDeadlines } from '../fixtures/manual-deadlines.js'
 
+const deadlines = createManualDeadlines()
 let directory: string
 let object: TestObject
 let session: string
@@ -15,7 +17,7 @@ beforeEach(async () => {
   object = await createTestObject({
     versions: [ledgerV1, ledgerV2],
     directory,
-    overrides: { limits: { sessionsMax: 3, outcomesMax: 10, sessionWindow: 8 } }
+    overrides: { deadlines, limits: { sessionsMax: 3, outcomesMax: 10, sessionWindow: 8 } }
   })
   session = await object.openSession()
 })
@@ -166,6 +168,7 @@ describe('a session', () => {
 
   it('answers a command that timed out with the same error again', async () => {
     const hang = (remainingMs: number): Promise<unknown> => object.call(1, 'hang', [], { session, seq: 1, remainingMs })
+    void untilCommandHangs().then(() => deadlines.skip(20))
     await expect(hang(20)).rejects.toMatchObject({ code: 'DeadlineExceeded', detail: { executed: 'no' } })
     await expect(hang(5000)).rejects.toMatchObject({ code: 'DeadlineExceeded', detail: { executed: 'no' } })
     expect(await both()).toEqual([50, 50])
@@ -233,6 +236,7 @@ describe('when there are too many sessions', () => {
     const ended = hanging.catch((error: unknown) => error)
     const others = [await openedBy('a'), await openedBy('b'), await openedBy('c')]
     expect(object.host.stats().sessions).toBe(4)
+    deadlines.skip(500)
     expect(await ended).toMatchObject({ code: 'DeadlineExceeded' })
     await until(() => object.host.stats().sessions === 3)
     for (const each of others.slice(1)) await move(1, 1, each)
