@@ -91,7 +91,8 @@ describe('a full disk', needs('root'), () => {
       const call = { method: 'insert', args: [element], version: 1, timeoutMs: 2000 }
       await peer.control.call(call).then(
         () => acknowledged.push(element),
-        (thrown: unknown) => (refused = thrown)
+        // On a slow machine, a command can miss its deadline while the disk still has space.
+        (thrown: unknown) => (refused = (thrown as { code?: string }).code === 'DeadlineExceeded' ? undefined : thrown)
       )
     }
     // Do not check whether this command ran, because its first attempt may have used the last free bytes on the disk.

@@ -15,7 +15,7 @@ afterEach(() => rm(directory, { recursive: true }))
 const config = (...words: string[]) =>
   runInstarInProcess(directory, ['service', 'config', ...words, '--data', directory])
 
-it('changes the values of a stopped peer', { timeout: 60_000 }, async () => {
+it('changes the values of a stopped peer', async () => {
   await writeFile(join(directory, 'key'), 'one\ntwo\n')
   await writeFile(join(directory, 'env'), 'USER=ada\nPORT=25\n')
   await config('--set', 'KEY', '--file', 'key')

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { SourceWatcher } from '../src/dev/source-watcher.js'
 
-it('notices a missing import that appears in a new folder', { timeout: 60_000 }, async () => {
+it('notices a missing import that appears in a new folder', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'instar-'))
   const entry = join(folder, 'a.ts')
   await writeFile(entry, "import './new/b.ts'")

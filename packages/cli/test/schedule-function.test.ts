@@ -24,7 +24,7 @@ beforeAll(async () => {
   await peer.submit(seed)
   const { out } = await instar('upgrade build --json --title Two --schedule', 'mine.ts and manual', example('v2-twin'))
   built = JSON.parse(out) as typeof built
-}, 60_000)
+})
 afterAll(async () => {
   await peer.close()
   await rm(folder, { recursive: true })
@@ -46,7 +46,7 @@ it.each([
   ['async () => true', 'Promise'],
   ['() => true', 'returned true'],
   ['() => { for (;;); }', 'did not end']
-])('the build warns about the function `%s`', { timeout: 60_000 }, async (code, error) => {
+])('the build warns about the function `%s`', async (code, error) => {
   await writeFile(join(folder, 'failing.ts'), `export default ${code}`)
   const { hints } = await buildSchedule(
     { type: 'module', path: 'failing.ts' },

@@ -2,7 +2,7 @@ import { cachedDataVersionTag } from 'node:v8'
 import { CallError, encodeTicket } from '@instar/formats'
 import { command, defineContract, flow, query, type StubOf } from '@instar/simulator-runtime'
 import { generateKeyPair } from '@libp2p/crypto/keys'
-import { afterEach, describe, expect, it, vi } from 'vitest'
+import { afterEach, describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import { failFirstCalls, network, startFakePeer, type FakePeer } from './fake-peer.js'
 import type { Client } from '../src/client.js'
@@ -35,7 +35,7 @@ async function clientOf(peers: readonly FakePeer[], options: ConnectOptions = {}
 }
 
 async function knowsAll(client: Client, count: number): Promise<void> {
-  await vi.waitFor(() => expect(client.peers().filter(each => each.connected)).toHaveLength(count))
+  await expect.poll(() => client.peers().filter(each => each.connected)).toHaveLength(count)
 }
 
 describe('a client', () => {
@@ -172,7 +172,7 @@ describe('a call that any live peer may answer', () => {
     for (let i = 0; i < 4; i++) await set.contains(i)
     expect(peers.map(each => each.executed.length)).toEqual([0, 2, 2])
     peers[0]?.tell({ served: [1, 2] })
-    await vi.waitFor(() => expect(client.peers().filter(each => each.hello?.served?.[1] === 2)).toHaveLength(3))
+    await expect.poll(() => client.peers().filter(each => each.hello?.served?.[1] === 2)).toHaveLength(3)
   })
 
   it.each(['clear', 'move'] as const)(
@@ -240,7 +240,7 @@ describe('a call that any live peer may answer', () => {
     const one = await peer()
     one.refuse = failFirstCalls(99, ['Retired', { message: 'version 1 is retired here' }])
     const client = await clientOf([one])
-    const call = client.any(contract, { version: 1, deadlineMs: 200 }).insert(1)
+    const call = client.any(contract, { version: 1, deadlineMs: 3_600_000 }).insert(1)
     await expect(call).rejects.toMatchObject({ code: 'Retired', detail: { executed: 'no' } })
   })
 })

@@ -99,7 +99,7 @@ export async function startCaller(init: Partial<PeerRpcServiceInit> & { network?
   return peer
 }
 
-export const createOutgoingCall = (peer: string, args: Uint8Array = Buffer.from('x'), remainingMs = 5_000) => ({
+export const createOutgoingCall = (peer: string, args: Uint8Array = Buffer.from('x'), remainingMs = 600_000) => ({
   peer,
   className: 'set',
   version: 1,

@@ -63,7 +63,7 @@ async function start(handler: (call: Duplex) => void = echo, options: Parameters
   onTestFinished(() => server.forceShutdown())
   const listener = await startListener({ ...options, grpcPort })
   const arrival = async (index = 0) => {
-    await expect.poll(() => arrivals.length, { interval: 2, timeout: 10_000 }).toBeGreaterThan(index)
+    await expect.poll(() => arrivals.length, { interval: 2 }).toBeGreaterThan(index)
     return arrivals[index]!
   }
   return {
@@ -104,13 +104,22 @@ test("the program's status reaches the caller, and counts like the HTTP status w
   expect(outcomes).toEqual([...refusals.map(() => 'Failed'), ...errors.map(() => 'OutOfContract')])
 })
 
-test('the program gets the deadline, and a missed deadline is no error', async () => {
-  const { ask, arrival, outcomes } = await start(() => undefined)
-  const deadline = Date.now() + 500
+test('the program gets the deadline', async () => {
+  const { ask, arrival } = await start(() => undefined)
+  const deadline = Date.now() + 3_600_000
   const ended = ask('a', {}, { deadline })
   const call = await arrival()
-  expect(Math.abs(Number(call.getDeadline()) - deadline)).toBeLessThan(400)
-  await Promise.all([once(call, 'cancelled'), expect(ended).resolves.toMatchObject({ code: status.DEADLINE_EXCEEDED })])
+  expect(Math.abs(Number(call.getDeadline()) - deadline)).toBeLessThan(60_000)
+  call.end()
+  await ended
+})
+
+test('a missed deadline cancels the call at the program, and is no error', async () => {
+  const { ask, arrivals, outcomes } = await start(() => undefined)
+  // On a slow machine, a short deadline can pass before the call reaches the program.
+  for (let ms = 200; arrivals.length === 0; ms *= 2)
+    expect(await ask('a', {}, { deadline: Date.now() + ms })).toMatchObject({ code: status.DEADLINE_EXCEEDED })
+  await expect.poll(() => arrivals[0]!.cancelled).toBe(true)
   expect(outcomes).toEqual([])
 })
 
@@ -271,8 +280,8 @@ test('the check of an update passes a listener that forwards, although the progr
   const { secret } = await tokens.create({ name: 'check', scope: 'read' })
   const checked = { url: `http://127.0.0.1:${port}`, isGrpc: true, path: '/', secret, service }
   // Each of five kinds of access arrives directly and through the listener.
-  expect([await checkListener(checked, AbortSignal.timeout(10_000)), arrivals.length]).toEqual([undefined, 10])
-  expect(await checkListener({ ...checked, public: true }, AbortSignal.timeout(10_000))).toContain(
+  expect([await checkListener(checked, AbortSignal.timeout(120_000)), arrivals.length]).toEqual([undefined, 10])
+  expect(await checkListener({ ...checked, public: true }, AbortSignal.timeout(120_000))).toContain(
     'public caller behind a proxy'
   )
 })

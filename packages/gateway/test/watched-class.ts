@@ -28,7 +28,7 @@ export function createFakeSubscriptions() {
     all.push(fake)
     return { take: () => waiting.pop(), close: () => void (fake.isClosed = true) }
   }
-  const opened = (index: number) => vi.waitUntil(() => all[index], { interval: 2, timeout: 10_000 })
+  const opened = (index: number) => vi.waitUntil(() => all[index], { interval: 2, timeout: 30_000 })
   return { all, subscribe, opened }
 }
 

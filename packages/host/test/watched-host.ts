@@ -50,9 +50,10 @@ export function useWatchedHost(source = faultyCounterSource): void {
   })
 }
 
+/** By default, the limit for a blocked event loop is so high that a slow machine does not reach it. */
 export async function startHost(
   change: Partial<HostPlan> = {},
-  watch = { stallMs: 1000, memoryMiB: 400 }
+  watch = { stallMs: 120_000, memoryMiB: 400 }
 ): Promise<void> {
   manager = new HostManager({
     stateDirectory: join(folder, 'state'),

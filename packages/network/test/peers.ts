@@ -297,8 +297,11 @@ export function createAnnouncementContent(
   }
 }
 
-/** Waits until the condition is true, by checking it regularly. Use this only if there is no event to wait for. */
-export async function until(condition: () => boolean, what: string, timeoutMs = 10_000): Promise<void> {
+/**
+ * Waits until the condition is true, by checking it regularly. Use this only if there is no event to wait for.
+ * The default limit is shorter than the interval of periodic syncs, which would hide a lost message.
+ */
+export async function until(condition: () => boolean, what: string, timeoutMs = 50_000): Promise<void> {
   const deadline = Date.now() + timeoutMs
   while (!condition()) {
     if (Date.now() > deadline) throw new Error(`not in ${timeoutMs} ms: ${what}`)

@@ -30,7 +30,7 @@ describe('ps', needs('ps'), () => {
     expect(Math.abs(entry!.startTicks - Date.now() / 1000)).toBeLessThan(600)
     expect(listProcessesWithPs()).toContainEqual(entry)
     child.kill('SIGSTOP')
-    await expect.poll(() => listProcessesWithPs(pid), { timeout: 10_000 }).toEqual([{ ...entry, isSuspended: true }])
+    await expect.poll(() => listProcessesWithPs(pid)).toEqual([{ ...entry, isSuspended: true }])
     child.kill('SIGKILL')
     await once(child, 'exit')
     expect(listProcessesWithPs(pid)).toEqual([])

@@ -161,7 +161,7 @@ describe('a launcher with a sandbox', needs('bubblewrap'), () => {
     ['its folder was replaced', () => rename(media, `${media}.old`).then(() => mkdir(media)), 'echo > ran'],
     [
       'it was killed',
-      pid => vi.waitUntil(() => !existsSync(`/proc/${pid}`) || !process.kill(pid, 'SIGKILL')),
+      pid => vi.waitUntil(() => !existsSync(`/proc/${pid}`) || !process.kill(pid, 'SIGKILL'), 30_000),
       'echo > ran'
     ]
   ])('does not use a prepared sandbox if %s', async ([, change, script]) => {

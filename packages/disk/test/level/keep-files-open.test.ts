@@ -30,10 +30,10 @@ it('holds tables and logs until they are deleted or the work ends', async () => 
   for (const name of ['000004.ldb', '000005.log', 'LOCK', 'MANIFEST-000002']) create(name)
   const done = new AbortController()
   const holding = keepDatabaseFilesOpen({ location }, done.signal)
-  await expect.poll(listOpen, { timeout: 10_000 }).toEqual(['000004.ldb', '000005.log'])
+  await expect.poll(listOpen).toEqual(['000004.ldb', '000005.log'])
   create('000006.ldb')
   await rm(join(location, '000004.ldb'))
-  await expect.poll(listOpen, { timeout: 10_000 }).toEqual(['000005.log', '000006.ldb'])
+  await expect.poll(listOpen).toEqual(['000005.log', '000006.ldb'])
   done.abort()
   await holding
   expect(listOpen()).toEqual([])

@@ -114,7 +114,7 @@ test('neither a busy caller nor idle connections lock out another caller', async
   expect(await ask('PUT /a', other, 'x'.repeat(51))).toMatchObject({ status: 503, body: { code: 'Busy' } })
   expect(await ask('PUT /a', other, 'x'.repeat(50))).toMatchObject({ status: 200 })
   stream.destroy()
-  await expect.poll(() => ask('GET /a'), { timeout: 10_000 }).toMatchObject({ status: 200 })
+  await expect.poll(() => ask('GET /a')).toMatchObject({ status: 200 })
 })
 
 test.for(['directly', 'through a local proxy'])(
@@ -154,9 +154,7 @@ test('the open requests of one caller behind a local proxy do not lock out the o
   })
   const stream = await begin('GET /stream', { 'x-forwarded-for': '192.0.2.1' })
   expect(await ask('GET /a', { 'x-forwarded-for': '192.0.2.9, 192.0.2.1' })).toMatchObject({ status: 503 })
-  await expect
-    .poll(() => ask('GET /a', { 'x-forwarded-for': '192.0.2.2' }), { timeout: 10_000 })
-    .toMatchObject({ status: 200 })
+  await expect.poll(() => ask('GET /a', { 'x-forwarded-for': '192.0.2.2' })).toMatchObject({ status: 200 })
   stream.destroy()
 })
 

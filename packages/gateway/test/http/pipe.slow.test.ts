@@ -59,7 +59,7 @@ test.for(['ends', 'sends a stray response on'])(
     const [[{ socket }]] = await Promise.all([once(server, 'request') as Promise<Arrival>, ask('GET /a')])
     if (way === 'ends') socket.end()
     else socket.write('HTTP/1.1 408 Request Timeout\r\nContent-Length: 0\r\n\r\n')
-    await expect.poll(() => socket.closed, { timeout: 10_000 }).toBe(true)
+    await expect.poll(() => socket.closed).toBe(true)
     expect(await ask('POST /a')).toMatchObject({ status: 200 })
     expect(outcomes).toEqual(['ok', 'ok'])
   }

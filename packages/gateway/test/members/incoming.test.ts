@@ -105,7 +105,7 @@ test('a revoked member loses its open connections, and gets no new ones', async 
   const socket = (await connect('Gateway', 'port')) as TunnelSocket
   revoked.add('Gateway')
   expect(await connect('Gateway', 'port')).toBe('NotYet')
-  await expect.poll(() => socket.destroyed, { timeout: 10_000 }).toBe(true)
+  await expect.poll(() => socket.destroyed).toBe(true)
 })
 
 test('a call waits for a contract that is being loaded, but not for one that has failed here', async () => {

@@ -4,7 +4,7 @@ import { Channel, defaultChannelLimits, encodeHello, Libp2pTransport, rpcProtoco
 import type { Stream } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import { pino } from 'pino'
-import { afterEach, expect, test, vi } from 'vitest'
+import { afterEach, expect, test } from 'vitest'
 import { createOutgoingCall, network, startCaller, stopCallers, type Caller } from '../callers.js'
 
 afterEach(stopCallers)
@@ -55,7 +55,7 @@ test('a caller that reads large answers too slowly is disconnected at its limit,
   const asked = channels.flatMap(({ channel }) =>
     Array.from({ length: 20 }, () => channel.request(header, new Uint8Array(0)).catch((error: unknown) => error))
   )
-  await vi.waitFor(() => expect(counts()['SlowReader']).toBeGreaterThan(0))
+  await expect.poll(() => counts()['SlowReader']).toBeGreaterThan(0)
   await answers(victim, friend)
   for (const { channel } of channels) channel.abort('done')
   expect((await Promise.all(asked)).some(each => each instanceof CallError)).toBe(true)
@@ -73,7 +73,7 @@ test('a caller with many channels gets no more concurrent calls than with one, a
   const asked = channels.flatMap(({ channel }) =>
     Array.from({ length: 10 }, () => channel.request(header, new Uint8Array(0)).catch((error: unknown) => error))
   )
-  await vi.waitFor(() => expect(counts()['Busy']).toBe(40))
+  await expect.poll(() => counts()['Busy']).toBe(40)
   expect(running).toBe(10)
   await answers(victim, friend)
   gate.resolve(Buffer.from('late'))
@@ -83,6 +83,7 @@ test('a caller with many channels gets no more concurrent calls than with one, a
 test('a peer that never answers makes calls fail at their deadline, and does not delay calls to others', async () => {
   const { victim } = await startVictim({ host: { call: () => new Promise(() => undefined) } })
   const [caller, friend] = [await startCaller(), await startCaller()]
+  await caller.rpc.fetchHello(victim.id)
   const stuck = Array.from({ length: 100 }, () => caller.rpc.call(createOutgoingCall(victim.id, Buffer.from('x'), 700)))
   const outcomes = Promise.allSettled(stuck)
   for (let i = 0; i < 20; i++) await answers(friend, caller)
@@ -134,7 +135,7 @@ test('a header that names another caller closes the connection, and its call doe
   const { channel } = await openChannel(attacker, victim)
   const forged = { ...header, revision: 1, caller: friend.id }
   await expect(channel.request(forged, new Uint8Array(0))).rejects.toMatchObject({ code: 'Unreachable' })
-  await vi.waitFor(() => expect(counts()).toMatchObject({ protocol: 1 }))
+  await expect.poll(() => counts()).toMatchObject({ protocol: 1 })
   expect(victim.seen).toEqual([])
   await answers(victim, friend)
 })

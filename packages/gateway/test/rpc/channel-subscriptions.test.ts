@@ -110,7 +110,7 @@ test.each(['NotYet', 'OutOfContract'] as const)(
     const second = next(events)
     link.current = new CallError(code, { message: 'on trial', retryAfterMs: 100 })
     link.channel.abort('killed')
-    await expect.poll(() => link.requests.length, { timeout: 5000 }).toBeGreaterThan(4)
+    await expect.poll(() => link.requests.length).toBeGreaterThan(4)
     link.current = result('a')
     await expect.poll(() => [...link.open.keys()].map(each => each.lastEventId)).toEqual(['first'])
     await link.publish(result('b'))

@@ -78,4 +78,4 @@ test('a peer that is called at an unknown version pulls the descriptors from its
   expect(called.trust.newest().version).toBe(version)
   expect([...(await answer)]).toEqual([version])
   expect(rpc.counters.byCode).toMatchObject({ NotYet: expect.any(Number) as unknown })
-}, 30_000)
+})

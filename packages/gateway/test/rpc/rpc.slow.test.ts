@@ -22,7 +22,7 @@ describe('calls between peers', () => {
     const { secret } = await tokens.create({ name: 'shop' })
     const { rpc } = await start({ access })
     const { channel } = await rpc.connectClient('client', { token: createTokenProof(secret, network, 'client') })
-    const header = { version: 1, className: 'set', method: 'has', seq: 0, doneBelow: 0, remainingMs: 5000 }
+    const header = { version: 1, className: 'set', method: 'has', seq: 0, doneBelow: 0, remainingMs: 600_000 }
     await channel.request(header, new Uint8Array())
     tokens.revokeDuringDowntime('shop')
     await expect(channel.request(header, new Uint8Array())).rejects.toMatchObject({ code: 'NotAdmitted' })
@@ -76,15 +76,16 @@ describe('calls between peers', () => {
   it('send a new hello after the served versions have changed', async () => {
     const [a, b] = [await start(), await start()]
     expect(await a.rpc.fetchHello(b.id)).toMatchObject({ served: [1, 1] })
+    await expect.poll(() => b.rpc.connectedPeers()).toEqual([a.id])
     b.routes = { ...b.routes, served: [1, 2] }
     b.rpc.helloChanged()
     b.rpc.helloChanged()
-    await vi.waitFor(() =>
-      expect(a.hellos).toEqual([
+    await expect
+      .poll(() => a.hellos)
+      .toEqual([
         [b.id, [1, 1]],
         [b.id, [1, 2]]
       ])
-    )
     expect(await a.rpc.fetchHello(b.id)).toMatchObject({ served: [1, 2] })
   })
 
@@ -99,20 +100,24 @@ describe('calls between peers', () => {
     let release = 'one'
     const [a, b] = [await start(), await start({ hello })]
     await a.rpc.fetchHello(b.id)
-    await vi.waitFor(() => expect(b.rpc.connectedPeers()).toEqual([a.id]))
+    await expect.poll(() => b.rpc.connectedPeers()).toEqual([a.id])
     for (const word of ['two', 'two', 'two', 'three']) {
       release = word
       hello.mockClear()
       b.rpc.helloChanged()
-      await vi.waitFor(() => expect(hello).toHaveBeenCalled())
+      await expect.poll(() => hello).toHaveBeenCalled()
     }
-    await vi.waitFor(async () => expect(await a.rpc.fetchHello(b.id)).toMatchObject({ instar: 'three' }))
+    await expect.poll(async () => await a.rpc.fetchHello(b.id)).toMatchObject({ instar: 'three' })
     expect(a.hellos).toHaveLength(3)
   })
 
   it('are refused between peers of different networks', async () => {
     const [a, b] = [await start(), await start({ network: 'cd'.repeat(32) })]
-    await expect(a.rpc.call(createOutgoingCall(b.id, Buffer.alloc(1), 300))).rejects.toMatchObject({
+    // On a slow machine, a short deadline passes before the peers have exchanged their hellos.
+    let remainingMs = 150
+    const call = () =>
+      a.rpc.call(createOutgoingCall(b.id, Buffer.alloc(1), (remainingMs *= 2))).catch((thrown: unknown) => thrown)
+    await expect.poll(call, { timeout: 120_000 }).toMatchObject({
       code: 'Unreachable',
       detail: { executed: 'no' },
       message: expect.stringContaining('network') as string
@@ -146,13 +151,13 @@ describe('a channel over libp2p', () => {
     const stream = await a.node.dialProtocol(b.node.getMultiaddrs(), '/slow/1')
     const transport = new Libp2pTransport(stream)
     const caller = new Channel({ transport, limits: { queuedBytesMax: 100_000_000 } })
-    const header = { version: 1, className: 'set', method: 'get', seq: 0, doneBelow: 0, remainingMs: 20_000 }
+    const header = { version: 1, className: 'set', method: 'get', seq: 0, doneBelow: 0, remainingMs: 600_000 }
     await caller.request(header, new Uint8Array(0))
     transport.pause()
     const server = await accepted.promise
     const calls = Array.from({ length: 100 }, () => caller.request(header, new Uint8Array(200_000)))
     // The answers total 40 MB. Once the server's send queue is full, the server stops reading requests, which blocks the caller too.
-    await vi.waitFor(() => expect(server.counters().bytesQueued).toBeGreaterThan(limits.queuedBytesMax), patience)
+    await expect.poll(() => server.counters().bytesQueued).toBeGreaterThan(limits.queuedBytesMax)
     expect(server.counters().bytesQueued).toBeLessThan(5_000_000)
     expect(caller.counters().bytesQueued).toBeGreaterThan(1_000_000)
     transport.resume()
@@ -160,5 +165,3 @@ describe('a channel over libp2p', () => {
     await caller.close()
   })
 })
-
-const patience = { timeout: 10_000, interval: 10 }

@@ -16,7 +16,7 @@ beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-hosts-'))
   child = spawn('sleep', ['1000'])
   // The `spawn` event can come before the system shows the new command line.
-  await expect.poll(() => readCommandLine(child.pid!)[0], { timeout: 10_000 }).toBe('sleep')
+  await expect.poll(() => readCommandLine(child.pid!)[0]).toBe('sleep')
 })
 
 afterEach(async () => {

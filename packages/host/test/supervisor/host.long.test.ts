@@ -8,7 +8,7 @@ import { ScratchFolderManager } from '@instar/disk'
 import { type Channel, RpcCaller } from '@instar/rpc'
 import { encodeValue, openSession } from '@instar/simulator-runtime/codec'
 import { pino } from 'pino'
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { hostModules } from '../host-modules.js'
 import type { ServiceExit } from '@instar/driver'
 import { HostManager } from '../../src/supervisor/host-manager.js'
@@ -125,22 +125,19 @@ async function up(entry = 'one'): Promise<void> {
 }
 
 /** Makes calls until `stop` is called, and collects every error. */
-function load(count: number): { stop(): Promise<{ added: number; errors: unknown[]; slowestMs: number }> } {
+function load(count: number): { stop(): Promise<{ added: number; errors: unknown[] }> } {
   let running = true
   const ownManager = manager
   let added = 0
-  let slowestMs = 0
   const errors: unknown[] = []
   const loops = Array.from({ length: count }, async () => {
     while (running && ownManager === manager) {
-      const startedAt = performance.now()
       try {
         await call('add', [1])
         added++
       } catch (error) {
         errors.push(error)
       }
-      slowestMs = Math.max(slowestMs, performance.now() - startedAt)
       await new Promise(resolve => setImmediate(resolve))
     }
   })
@@ -148,7 +145,7 @@ function load(count: number): { stop(): Promise<{ added: number; errors: unknown
     async stop() {
       running = false
       await Promise.all(loops)
-      return { added, errors, slowestMs }
+      return { added, errors }
     }
   }
 }
@@ -301,7 +298,7 @@ describe('switching hosts', () => {
         if (stage === 'transformed') for (const pid of childrenNow()) if (pid !== old) process.kill(pid, 'SIGKILL')
       }
     })
-    if ((await manager.stats()).memory === undefined) await vi.waitFor(() => expect(exits).toHaveLength(1))
+    if ((await manager.stats()).memory === undefined) await expect.poll(() => exits).toHaveLength(1)
     expect(result).toMatchObject({ ok: true, meta: { current: 2 } })
     // The killed process's last message may still arrive. The switch then succeeds without a live host, so switch again.
     if (exits.length > 0) await manager.switchTo(upgradePlan('two'))

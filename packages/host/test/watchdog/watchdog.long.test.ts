@@ -14,9 +14,11 @@ import {
 
 useWatchedHost()
 
+const shortStall = { stallMs: 1000, memoryMiB: 400 }
+
 describe('a host whose code blocks the main thread', () => {
   it.each(['spin', 'spinLater', 'spinCommand'])('is killed, and callers of %s get an error', async method => {
-    await startHost()
+    await startHost({}, shortStall)
     await call('add', [1])
     const waiting = call('wait', [], 30_000, 'cd'.repeat(16))
     const looping = call(method)
@@ -49,9 +51,9 @@ describe('a host whose code blocks the main thread', () => {
   })
 
   it('is killed also if the caller has stopped waiting', async () => {
-    await startHost()
+    await startHost({}, shortStall)
     expect(await call('spin', [], 50)).toMatchObject({ code: 'DeadlineExceeded', detail: { executed: 'unknown' } })
-    await expect.poll(() => exits, { timeout: 10_000 }).toHaveLength(1)
+    await expect.poll(() => exits).toHaveLength(1)
     expect(faults).toMatchObject([
       { method: 'spin', kind: 'DeadlineExceeded', cause: 'it did not answer within 50 ms' },
       { method: 'spin', kind: 'HostStalled' }
@@ -59,7 +61,7 @@ describe('a host whose code blocks the main thread', () => {
   })
 
   it('is blamed on the shadow that looped, and not on the called method', async () => {
-    await startHost({ future: [{ ...createCodeRef('upgrade'), revision: 2, model: 'shadowed' }] })
+    await startHost({ future: [{ ...createCodeRef('upgrade'), revision: 2, model: 'shadowed' }] }, shortStall)
     expect(await call('add', [1])).toMatchObject({ code: 'Upgrading', detail: { executed: 'unknown' } })
     expect(exits).toMatchObject([{ crash: { suspect: 2 } }])
     expect(faults).toContainEqual(expect.objectContaining({ kind: 'HostStalled', role: 'future', method: '$add' }))
@@ -94,8 +96,7 @@ describe('a host whose code fills the memory', () => {
       /used \d+ MiB of memory, more than its limit of 400 MiB, so it was killed, while Counter version 1, fillBuffers ran$/
     ]
   ])('ends, and callers of %s get the reason', async (method, sentence) => {
-    // Use a high stall limit, because filling the memory can block the event loop for a long time on a busy machine.
-    await startHost({}, { stallMs: 120_000, memoryMiB: 400 })
+    await startHost()
     expect(await call(method)).toMatchObject({
       code: 'OutOfContract',
       message: expect.stringMatching(sentence) as string
@@ -115,7 +116,7 @@ describe('a host that one of many callers crashes', () => {
     ['spinFor', /was blocked/],
     ['exit', /exited with code 7, while Counter version 1, exit ran$/]
   ])('fails only the call that caused the crash: %s', async (method, cause) => {
-    await startHost()
+    await startHost({}, method === 'spinFor' ? shortStall : undefined)
     const answers = callAll(method, 'c')
     expect(await answers[2]).toMatchObject({ code: 'OutOfContract', message: expect.stringMatching(cause) as string })
     expect(exits).toMatchObject([{ crash: { by: { caller: 'c', revision: 1, method } } }])

@@ -4,7 +4,7 @@ import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
-import { afterEach, expect, test, vi } from 'vitest'
+import { afterEach, expect, test } from 'vitest'
 import { countRejectionsByReason } from '../attackers.js'
 import { makeNetwork } from '../authors.js'
 import { createAnnouncementContent, startPeer, stopPeers, until, type TestPeer } from '../peers.js'
@@ -50,8 +50,8 @@ test('a connection flood by many peers uses up the free connections, and takes n
   const friend = await startPeer({ network, bootstrap: [victim.address] })
   await until(() => victim.overlay.neighbours().has(friend.id), 'they are neighbours')
   const held = await floodWith(victim, 30)
-  await vi.waitFor(() => expect(victim.overlay.connected().size).toBeLessThanOrEqual(12))
-  await vi.waitFor(() => expect(held()).toBeLessThanOrEqual(11))
+  await expect.poll(() => victim.overlay.connected().size).toBeLessThanOrEqual(12)
+  await expect.poll(() => held()).toBeLessThanOrEqual(11)
   expect(countRejectionsByReason(victim, 'connection')['TooManyConnections']).toBeGreaterThanOrEqual(19)
   await expectUnharmed(victim, friend, next)
   // The victim can still open connections itself.
@@ -66,7 +66,7 @@ test('a connection flood by one peer leaves that peer a few connections, and aff
   const friend = await startPeer({ network, bootstrap: [victim.address] })
   await until(() => victim.overlay.neighbours().has(friend.id), 'they are neighbours')
   const held = await floodWith(victim, 20, await generateKeyPair('Ed25519'))
-  await vi.waitFor(() => expect(held()).toBeLessThanOrEqual(4))
+  await expect.poll(() => held()).toBeLessThanOrEqual(4)
   expect(countRejectionsByReason(victim, 'connection')['TooManyOfOnePeer']).toBeGreaterThanOrEqual(16)
   await expectUnharmed(victim, friend, next)
 })

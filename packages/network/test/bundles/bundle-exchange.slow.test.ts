@@ -70,7 +70,9 @@ async function network(count: number): Promise<Peer[]> {
   }))
 }
 
-const quick: Partial<BundleFetchLimits> = { stallMs: 5_000, slowMs: 200, backoffMs: [10, 50] }
+/** Ends a download that hangs. No download may wait for the longer timeout of a stalled peer. */
+const hangMs = 120_000
+const quick: Partial<BundleFetchLimits> = { stallMs: 3_600_000, slowMs: 200, backoffMs: [10, 50] }
 
 async function member(
   peer: Peer,
@@ -117,7 +119,7 @@ async function impostor(
 /** Fetches a bundle, and returns the bytes on the wire. */
 async function fetchFrom({ exchange }: { exchange: BundleExchange }, id: string, ...peers: Peer[]): Promise<number> {
   const before = wireBytes
-  await exchange.fetch(id, { providers: () => peers.map(each => each.id), signal: AbortSignal.timeout(30_000) })
+  await exchange.fetch(id, { providers: () => peers.map(each => each.id), signal: AbortSignal.timeout(hangMs) })
   return wireBytes - before
 }
 
@@ -151,13 +153,13 @@ describe('fetching a bundle', () => {
     const { exchange, store } = await member(c!)
     await exchange.fetch(bundle, {
       providers: () => [a!.id, b!.id],
-      signal: AbortSignal.timeout(10_000)
+      signal: AbortSignal.timeout(hangMs)
     })
     expect(store.has(bundle)).toBe(true)
     await a!.node.stop()
     await b!.node.stop()
     const late = await member(d!)
-    await late.exchange.fetch(bundle, { providers: () => [a!.id, b!.id, c!.id], signal: AbortSignal.timeout(10_000) })
+    await late.exchange.fetch(bundle, { providers: () => [a!.id, b!.id, c!.id], signal: AbortSignal.timeout(hangMs) })
     expect(await late.store.modulePath({ bundle, entry: 'a/code.mjs' })).toContain(bundle)
   })
 
@@ -171,7 +173,7 @@ describe('fetching a bundle', () => {
       const { exchange, store } = await member(me!)
       let providers = [near!.id]
       const search = () => (providers = [near!.id, far!.id])
-      await exchange.fetch(id, { providers: () => providers, search, signal: AbortSignal.timeout(20_000) })
+      await exchange.fetch(id, { providers: () => providers, search, signal: AbortSignal.timeout(hangMs) })
       expect(store.has(id)).toBe(true)
     }
   )
@@ -244,7 +246,7 @@ describe('fetching a bundle', () => {
     await theirs.put(manifestBytes, files)
     await impostor(slow!, () => new Promise(() => undefined))
     const { exchange, store } = await member(me!)
-    await exchange.fetch(bundle, { providers: () => [slow!.id, honest!.id], signal: AbortSignal.timeout(10_000) })
+    await exchange.fetch(bundle, { providers: () => [slow!.id, honest!.id], signal: AbortSignal.timeout(hangMs) })
     expect(store.has(bundle)).toBe(true)
   })
 
@@ -269,12 +271,12 @@ describe('fetching a bundle', () => {
     const { store: theirs } = await member(honest!)
     const { exchange, store } = await member(me!)
     const known: string[] = []
-    const fetched = exchange.fetch(bundle, { providers: () => known, signal: AbortSignal.timeout(20_000) })
+    const fetched = exchange.fetch(bundle, { providers: () => known, signal: AbortSignal.timeout(hangMs) })
     const reason = () => exchange.progress().get(bundle)?.reason
-    await expect.poll(reason, { timeout: 10_000 }).toMatch(/waits for a connection to an admitted peer/)
+    await expect.poll(reason).toMatch(/waits for a connection to an admitted peer/)
     expect(exchange.progress().get(bundle)?.isStalled).toBe(false)
     known.push(honest!.id)
-    await expect.poll(reason, { timeout: 10_000 }).toMatch(/none of the 1 peers/)
+    await expect.poll(reason).toMatch(/none of the 1 peers/)
     await theirs.put(manifestBytes, files)
     await fetched
     expect(store.has(bundle)).toBe(true)
@@ -291,7 +293,7 @@ describe('fetching a bundle', () => {
     const { exchange, store } = await member(me!, undefined, { limits: { ...quick, providersMax: 2 }, random: () => 0 })
     await exchange.fetch(bundle, {
       providers: () => [...crowd.map(each => each.id), honest!.id],
-      signal: AbortSignal.timeout(20_000)
+      signal: AbortSignal.timeout(hangMs)
     })
     expect(store.has(bundle)).toBe(true)
   })
@@ -307,7 +309,7 @@ describe('fetching a bundle', () => {
     }
     const { exchange, store } = await member(me!, undefined, { overlay, isAdmitted: peer => peer === honest!.id })
     const strangers = () => Array.from({ length: ++rounds === 1 ? 0 : 6 }, () => `stranger ${invented++}`)
-    await exchange.fetch(bundle, { providers: () => [honest!.id, ...strangers()], signal: AbortSignal.timeout(20_000) })
+    await exchange.fetch(bundle, { providers: () => [honest!.id, ...strangers()], signal: AbortSignal.timeout(hangMs) })
     expect(store.has(bundle)).toBe(true)
   })
 
@@ -332,7 +334,7 @@ describe('fetching a bundle', () => {
     }
     await expect.poll(() => refusals.all().map(({ reason }) => reason)).toContain('Busy')
     const { exchange, store } = await member(me!)
-    await exchange.fetch(bundle, { providers: () => [server!.id], signal: AbortSignal.timeout(20_000) })
+    await exchange.fetch(bundle, { providers: () => [server!.id], signal: AbortSignal.timeout(hangMs) })
     expect(store.has(bundle)).toBe(true)
   })
 })
@@ -346,7 +348,7 @@ describe('a changed file', () => {
       [author!, second!, third!].map(({ store }) => store.put(...programOf({ 'app-1': old })))
     )
     const id = await author!.store.put(...programOf({ 'app-2': Buffer.concat([randomBytes(999), old]) }))
-    await author!.store.createDeltas(id, base!, AbortSignal.timeout(30_000))
+    await author!.store.createDeltas(id, base!, AbortSignal.timeout(hangMs))
     return {
       author: author!,
       second: second!,

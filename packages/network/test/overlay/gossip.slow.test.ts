@@ -36,7 +36,7 @@ test('a failure report at the end of a burst is handled first, and the whole bur
   const pubsub = sender.services.pubsub as unknown as { sendRpc(peer: string, frame: GossipFrame): void }
   pubsub.sendRpc(first.id, { subscriptions: [], messages: [...burst, failure] })
 
-  await until(() => next.statements.size > burst.length, 'the next peer has all announcements', 30_000)
+  await until(() => next.statements.size > burst.length, 'the next peer has all announcements')
   expect([...first.statements.keys()].indexOf(failure.peer)).toBeLessThan(25)
 })
 

@@ -27,7 +27,7 @@ test('a peer fetches each page of a large roster once, and a halt and a failure 
   for (const index of keys.keys()) await announce(index, 1, 'known', [first, second])
   const receiveFromSync = vi.spyOn(peer.announcements, 'receiveFromSync')
   await Promise.all([first, second].map(({ address }) => peer.overlay.connect(address)))
-  await until(() => peer.roster.size === keys.length, 'the peer knows all members', 30_000)
+  await until(() => peer.roster.size === keys.length, 'the peer knows all members')
   await Promise.all([first, second].map(({ id }) => peer.sync.pullFrom(id)))
   expect(receiveFromSync).toHaveBeenCalledTimes(keys.length)
 

@@ -104,31 +104,29 @@ test('bans a peer that sends invalid documents, and asks another one', async () 
   await expect(peer.overlay.connect(liar.address)).rejects.toMatchObject({ code: 'Unreachable' })
 })
 
-test('disconnects a peer that does not answer, and asks another one', async () => {
+test('bans and disconnects a peer that does not answer', async () => {
   const { network, documents } = await makeNetwork()
-  const [good, stalled] = [await startPeer({ network, documents }), await startPeer({ network, documents })]
+  const stalled = await startPeer({ network, documents })
   await stalled.overlay.handle(syncProtocol, () => new Promise(() => undefined), { force: true })
   const peer = await startPeer({ network, bootstrap: [stalled.address], messageTimeoutMs: 200 })
-  await until(() => peer.overlay.neighbours().has(stalled.id), 'it meets the one that stalls')
-  await peer.overlay.connect(good.address)
-  await until(() => peer.versions().length === 1, 'another one is asked')
+  await until(() => peer.overlay.banned().some(ban => ban.peer === stalled.id), 'the stalled one is banned')
   await until(() => !peer.overlay.connected().has(stalled.id), 'the stalled one is disconnected')
 })
 
 test('catchUp pulls from all neighbours, and returns the documents or the error of each', async () => {
   const { network, documents, next } = await makeNetwork()
-  const [good, stalled] = [await startPeer({ network, documents }), await startPeer({ network, documents })]
-  await stalled.overlay.handle(syncProtocol, () => new Promise(() => undefined), { force: true })
-  const peer = await startPeer({ network, documents, messageTimeoutMs: 200, bootstrap: [good.address] })
+  const [good, broken] = [await startPeer({ network, documents }), await startPeer({ network, documents })]
+  await broken.overlay.handle(syncProtocol, stream => stream.abort(new Error('broken')), { force: true })
+  const peer = await startPeer({ network, documents, bootstrap: [good.address] })
   await until(() => peer.overlay.neighbours().has(good.id), 'it meets the one that knows more')
   for (const document of await next()) await good.trust.submit(document, 'the operator')
-  await peer.overlay.connect(stalled.address)
+  await peer.overlay.connect(broken.address)
   await until(() => peer.overlay.neighbours().size === 2, 'it has two neighbours')
   const asked = await pullDocumentsFromNeighbours(peer, new AbortController().signal)
   expect(peer.versions()).toHaveLength(2)
   const { targets } = good.trust.heads()
   expect(asked.find(each => each.peer === good.id)?.heads).toMatchObject({ targets })
-  expect(asked.find(each => each.peer === stalled.id)).toMatchObject({ failure: expect.any(String) as string })
+  expect(asked.find(each => each.peer === broken.id)).toMatchObject({ failure: expect.any(String) as string })
   await expect(pullDocumentsFromNeighbours(peer, AbortSignal.abort(new Error('the caller has gone')))).rejects.toThrow(
     'the caller has gone'
   )

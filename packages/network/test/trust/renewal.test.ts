@@ -106,7 +106,7 @@ test('renews timestamp and snapshot soon after half of their lifetime, throughou
   expect(snapshot).toBe(3)
   expect(timestamp).toBeGreaterThan(90)
   expect(timestamp).toBeLessThan(110)
-}, 60_000)
+})
 
 test('signs nothing while its neighbours report a wrong clock, and continues when the clock is corrected', async () => {
   const clock = createSimulatedClock(Date.now())
@@ -179,7 +179,7 @@ test('only one of two signers signs, and the other takes over when it stops', as
   for (const [index, { signed }] of both.entries())
     expect(signed.every(({ number }) => (number as number) % 2 === index)).toBe(true)
   expect(numbers(both[0]!)).toEqual(numbers(both[1]!))
-}, 30_000)
+})
 
 test.each([
   ['with different document numbers', 2],

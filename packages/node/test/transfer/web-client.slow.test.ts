@@ -20,8 +20,12 @@ async function listen(server: http.Server): Promise<number> {
   return (server.address() as AddressInfo).port
 }
 
-const read = (url: string, env: Record<string, string>) =>
-  openMirror(url, { cwd: '/', env, timeouts: { silenceMs: 500, wholeMs: 500 } }).fetch('metadata', ['a'], 10)
+const read = (url: string, env: Record<string, string>, timeoutMs = 3_600_000) =>
+  openMirror(url, { cwd: '/', env, timeouts: { silenceMs: timeoutMs, wholeMs: timeoutMs } }).fetch(
+    'metadata',
+    ['a'],
+    10
+  )
 
 test('a mirror is read through HTTPS_PROXY, if the system trusts its certificate', needs('openssl'), async () => {
   const folder = await mkdtemp(join(tmpdir(), 'instar-tls-'))
@@ -66,7 +70,8 @@ test.each([
     socket.on('error', () => undefined).write(answer)
   })
   const HTTPS_PROXY = `${scheme}://ann:sesame@127.0.0.1:${await listen(proxy)}`
-  await expect(async () => read('https://mirror.invalid', { HTTPS_PROXY })).rejects.toMatchObject({
+  const timeoutMs = code === 'Timeout' ? 500 : undefined
+  await expect(async () => read('https://mirror.invalid', { HTTPS_PROXY }, timeoutMs)).rejects.toMatchObject({
     code,
     message: expect.not.stringContaining('sesame') as string
   })

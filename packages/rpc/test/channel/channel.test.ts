@@ -29,15 +29,17 @@ function pair(onCall: CallHandler, limits: Partial<ChannelLimits> = {}, windowBy
 function held(): { onCall: CallHandler; calls: IncomingCall[]; answer: () => void; arrived: () => Promise<void> } {
   const calls: IncomingCall[] = []
   const gate = Promise.withResolvers<Uint8Array>()
+  const arrival = Promise.withResolvers<undefined>()
   const onCall: CallHandler = (_, __, call) => {
     calls.push(call)
+    arrival.resolve(undefined)
     return gate.promise
   }
   return {
     onCall,
     calls,
     answer: () => gate.resolve(noBytes),
-    arrived: () => vi.waitFor(() => expect(calls).not.toEqual([]))
+    arrived: () => arrival.promise
   }
 }
 
@@ -102,7 +104,7 @@ describe('a channel', () => {
     const { signal } = calls[0]!
     abort.abort()
     await expect(call).rejects.toMatchObject({ code: 'DeadlineExceeded', detail: { executed: 'unknown' } })
-    await vi.waitFor(() => expect(signal.aborted).toBe(true))
+    await expect.poll(() => signal.aborted).toBe(true)
   })
 
   it('calls each remaining cancellation listener once, and no removed one', async () => {
@@ -120,20 +122,22 @@ describe('a channel', () => {
     cancellation.removeEventListener('abort', leaves)
     abort.abort()
     await expect(call).rejects.toMatchObject({ code: 'DeadlineExceeded' })
-    await vi.waitFor(() => expect(stays).toHaveBeenCalledOnce())
+    await expect.poll(() => stays).toHaveBeenCalledOnce()
     expect(cancellation.aborted).toBe(true)
     expect(leaves).not.toHaveBeenCalled()
   })
 
   it('ends a call at its deadline on both ends, and reports the remaining time to the handler', async () => {
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] })
     const { onCall, calls, arrived } = held()
     const { caller } = pair(onCall)
     const call = caller.request({ ...header, remainingMs: 30 }, noBytes)
     const failed = expect(call).rejects.toMatchObject({ code: 'DeadlineExceeded', detail: { executed: 'unknown' } })
     await arrived()
-    expect(calls[0]!.remainingMs).toBeLessThanOrEqual(30)
+    expect(calls[0]!.remainingMs).toBe(30)
+    await vi.advanceTimersByTimeAsync(100)
     await failed
-    await vi.waitFor(() => expect(calls[0]!.signal.aborted).toBe(true))
+    await expect.poll(() => calls[0]!.signal.aborted).toBe(true)
   })
 
   it('does not send a call that is cancelled in the same tick', async () => {
@@ -187,7 +191,7 @@ describe('a channel', () => {
     const running = caller.request(header, noBytes)
     await arrived()
     const closing = server.close({ code: 'Closing', message: 'the peer stops' })
-    await vi.waitFor(() => expect(caller.open).toBe(false))
+    await expect.poll(() => caller.open).toBe(false)
     await expect(caller.request(header, noBytes)).rejects.toMatchObject({
       code: 'Unreachable',
       detail: { executed: 'no' }
@@ -217,7 +221,7 @@ describe('a channel', () => {
     const calls = Array.from({ length: 400 }, () =>
       caller.request(header, Buffer.alloc(10_000)).catch((error: unknown) => error)
     )
-    await vi.waitFor(() => expect(server.counters().bytesQueued).toBeGreaterThan(limits.queuedBytesMax))
+    await expect.poll(() => server.counters().bytesQueued).toBeGreaterThan(limits.queuedBytesMax)
     // The queue of answers stays small, because the channel has stopped reading new calls.
     expect(server.counters().bytesQueued).toBeLessThan(6_000_000)
     expect(caller.counters().bytesQueued).toBeLessThan(limits.queuedBytesMax + 20_000)

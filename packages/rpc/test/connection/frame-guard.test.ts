@@ -3,7 +3,7 @@ import type { MessageStream, Stream, StreamMuxer, StreamMuxerFactory } from '@li
 import { tcp } from '@libp2p/tcp'
 import * as fc from 'fast-check'
 import { createLibp2p } from 'libp2p'
-import { afterEach, describe, expect, test, vi } from 'vitest'
+import { afterEach, describe, expect, test } from 'vitest'
 import { createConnectionModules } from '../../src/connection/connection-modules.js'
 import { createFrameInspector } from '../../src/connection/frame-guard.js'
 import { yamuxLimits } from '../../src/connection/limits.js'
@@ -84,32 +84,32 @@ describe('attacks on the muxer', () => {
   test('a frame header that announces 4 GiB ends the attacker’s connection only', async () => {
     const { victim, echo } = await startVictim()
     const connection = await attack(victim)
-    await vi.waitFor(() => expect(victim.getConnections()).toHaveLength(2))
+    await expect.poll(() => victim.getConnections()).toHaveLength(2)
     connection.send(frameHead(data, 1, 1, 0xffff_ffff))
-    await vi.waitFor(() => expect(victim.getConnections()).toHaveLength(1))
+    await expect.poll(() => victim.getConnections()).toHaveLength(1)
     expect(await echo()).toBe(5)
   })
 
   test('a flood of pings ends the attacker’s connection only', async () => {
     const { victim, echo } = await startVictim()
     const connection = await attack(victim)
-    await vi.waitFor(() => expect(victim.getConnections()).toHaveLength(2))
+    await expect.poll(() => victim.getConnections()).toHaveLength(2)
     connection.pause()
     const flood = Buffer.concat(
       Array.from({ length: yamuxLimits.opensAtOnce * 2 }, (_, id) => frameHead(ping, 1, 0, id))
     )
     connection.send(flood)
-    await vi.waitFor(() => expect(victim.getConnections()).toHaveLength(1))
+    await expect.poll(() => victim.getConnections()).toHaveLength(1)
     expect(await echo()).toBe(5)
   })
 
   test('excess streams without a protocol are reset', async () => {
     const { victim, echo } = await startVictim()
     const connection = await attack(victim)
-    await vi.waitFor(() => expect(victim.getConnections()).toHaveLength(2))
+    await expect.poll(() => victim.getConnections()).toHaveLength(2)
     for (let i = 0; i < 200; i++) connection.send(frameHead(windowUpdate, 1, 1 + 2 * i, 0))
     const streams = () => Math.max(...victim.getConnections().map(each => each.streams.length))
-    await vi.waitFor(() => expect(streams()).toBe(yamuxLimits.inboundStreamsMax))
+    await expect.poll(() => streams()).toBe(yamuxLimits.inboundStreamsMax)
     expect(await echo()).toBe(5)
     expect(streams()).toBe(yamuxLimits.inboundStreamsMax)
   })

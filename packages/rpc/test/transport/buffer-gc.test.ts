@@ -38,13 +38,13 @@ test('frees buffers with minor collections, and restores the flags of V8 when th
   const { minorCollections, ...rest } = allocate('speed')
   expect(minorCollections).toBeGreaterThanOrEqual(6)
   expect(rest).toEqual({ hasChangedFlags: true, typeOfGc: 'undefined' })
-}, 60_000)
+})
 
 test('collects more often to save memory, and then postpones no major collection', () => {
   const { minorCollections, hasChangedFlags } = allocate('memory')
   expect(minorCollections).toBeGreaterThanOrEqual(40)
   expect(hasChangedFlags).toBe(false)
-}, 60_000)
+})
 
 test('leaves no flag changed when a worker thread ends during the traffic', () => {
   const inWorker = `import('${module}').then(({ enableBufferGc, maybeRunBufferGc }) => {
@@ -56,14 +56,14 @@ test('leaves no flag changed when a worker thread ends during the traffic', () =
     new worker_threads.Worker(${JSON.stringify(inWorker)}, { eval: true })
       .on('exit', () => process.stdout.write(String(v8.cachedDataVersionTag() === flags)))`
   expect(execFileSync(process.execPath, ['--eval', script], { encoding: 'utf8', timeout: 30_000 })).toBe('true')
-}, 60_000)
+})
 
 test('does not throw in a process that refuses to set flags', () => {
   const refuse = `v8.setFlagsFromString = () => { throw new Error('refused') }; syncBuiltinESMExports()`
   expect(allocate('speed', refuse).hasChangedFlags).toBe(false)
-}, 60_000)
+})
 
 test('overrides the usual growth of the heap during the traffic, and then returns to it', () => {
   const limit = `import { setHeapGrowth } from '${module}'; setHeapGrowth({ usual: 20 })`
   expect(allocate('speed', limit).hasChangedFlags).toBe(true)
-}, 60_000)
+})

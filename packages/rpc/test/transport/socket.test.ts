@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { CallHeader } from '../../src/call/call-header.js'
 import type { CallHandler } from '../../src/channel/calls.js'
 import { Channel } from '../../src/channel/channel.js'
@@ -57,7 +57,7 @@ describe('a channel over a unix socket', () => {
     const { caller, serverSocket } = await connected(() => new Promise(() => undefined))
     const call = caller.request(header, Buffer.alloc(10))
     const failed = expect(call).rejects.toMatchObject({ code: 'Unreachable', detail: { executed: 'unknown' } })
-    await vi.waitFor(() => expect(serverSocket.bytesRead).toBeGreaterThan(0))
+    await expect.poll(() => serverSocket.bytesRead).toBeGreaterThan(0)
     serverSocket.destroy()
     await failed
     expect(await caller.closed).toMatchObject({ code: 'broken' })
@@ -67,7 +67,7 @@ describe('a channel over a unix socket', () => {
     const { caller, server, socket } = await connected(async () => Buffer.alloc(1_000_000))
     socket.pause()
     const calls = Promise.all(Array.from({ length: 60 }, () => caller.request(header, Buffer.alloc(10))))
-    await vi.waitFor(() => expect(server.counters().bytesQueued).toBeGreaterThan(50_000_000))
+    await expect.poll(() => server.counters().bytesQueued).toBeGreaterThan(50_000_000)
     // The server has sent only as many bytes as fit into the socket buffers of the kernel and of Node.
     expect(server.counters().bytesSent).toBeLessThan(2_000_000)
     socket.resume()

@@ -208,7 +208,7 @@ describe('a twin', () => {
     expect(meta.kept).toMatchObject([{ current: 1, revision: 1 }])
     expect(await object.host.keepStates('all')).toMatchObject([{ version: 1 }])
     await object.host.keepStates([])
-    await vi.waitUntil(() => !object.host.stats().cleaning)
+    await vi.waitUntil(() => !object.host.stats().cleaning, 30_000)
     await object.close()
     expect(await spacesIn(join(directory, 'state-1'))).toEqual(
       [meta.spaces.object, ...Object.values(meta.spaces.future)].sort()
@@ -362,7 +362,7 @@ describe('building the state of a twin', () => {
     await object.crash()
     expect(await at2().all()).toEqual(await at1().all())
     const meta = await object.commit()
-    await vi.waitUntil(() => !object.host.stats().cleaning)
+    await vi.waitUntil(() => !object.host.stats().cleaning, 30_000)
     await object.close()
     expect(await spacesIn(await newestState())).toEqual(
       [meta.spaces.object, ...Object.values(meta.spaces.future)].sort()
@@ -383,7 +383,7 @@ describe('building the state of a twin', () => {
     expect(await object.call(2, 'all', [])).toEqual(expected.sort(([a], [b]) => ((a ?? '') < (b ?? '') ? -1 : 1)))
   })
 
-  it.each<[string, Mapping, RegExp]>([
+  it.each<[string, Mapping, RegExp, simulationMsMax?: number]>([
     [
       'two entries write the same key',
       async (_, { newState }) => newState.put('same', 1),
@@ -396,9 +396,9 @@ describe('building the state of a twin', () => {
       },
       /the mapping of "2" failed: no two/
     ],
-    ['the mapping never answers', () => new Promise(() => undefined), /took longer than 100 ms/]
-  ])('fails the introduction if %s, and no call fails', async (_, mapping, cause) => {
-    await create([v1, v2(mapping)], { simulationMsMax: 100 })
+    ['the mapping never answers', () => new Promise(() => undefined), /took longer than 100 ms/, 100]
+  ])('fails the introduction if %s, and no call fails', async (_, mapping, cause, simulationMsMax = 3_600_000) => {
+    await create([v1, v2(mapping)], { simulationMsMax })
     await at1().insert(1)
     await at1().insert(2)
     await object.introduce(2)

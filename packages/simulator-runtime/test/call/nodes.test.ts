@@ -148,7 +148,7 @@ it('lets a test object call itself by ctx.id', async () => {
   act = ctx => ctx.after(ctx.id, node).note(`from ${ctx.caller}`)
   work = ctx => ctx.peer(ctx.id, node).act()
   await stub().work()
-  await expect.poll(() => stub().notes(), { timeout: 10_000 }).toEqual(['from a'])
+  await expect.poll(() => stub().notes()).toEqual(['from a'])
 })
 
 describe('onMembersChanged', () => {

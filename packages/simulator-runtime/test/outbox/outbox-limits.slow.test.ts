@@ -78,7 +78,8 @@ it('calls to many unreachable receivers are retried no more often than calls to 
   sender = await createTestObject({ versions: [bankV1], directory: join(directory, 'sender'), overrides })
   await Promise.all(Array.from({ length: 1000 }, (_, i) => sender.at(1, bank).pay(`invented-${i}`, [1])))
   await until(() => attempts >= 5000)
-  const before = attempts
+  const [before, begunMs] = [attempts, performance.now()]
   await pause(1000)
-  expect(attempts - before).toBeLessThanOrEqual(2000)
+  // A slow machine only makes this easier to pass.
+  expect(attempts - before).toBeLessThanOrEqual(2 * (performance.now() - begunMs))
 })

@@ -35,5 +35,5 @@ test('a run that never ends delays the next one only until the host responds', a
     run: ({ account }) => (events.push(account) === 1 ? new Promise(() => undefined) : Promise.resolve())
   })
   for (const account of ['slow', 'next']) queue.add({ method: 'list', account })
-  await expect.poll(() => events, { timeout: 10_000 }).toEqual(['slow', 'ping', 'next'])
+  await expect.poll(() => events).toEqual(['slow', 'ping', 'next'])
 })
