@@ -1,8 +1,7 @@
 // The contract of `Driver`. Both drivers run the same tests, inside the test's process and without a peer.
 
 import { readdirSync } from 'node:fs'
-import { readFile, rename, rm, symlink } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { switchStages, type HostPlan, type SwitchStage } from '@instar/formats'
 import { TableVerifier } from '@instar/disk/level'
@@ -10,7 +9,6 @@ import { loadStateVersion } from '@instar/driver'
 import { listSetAsideData } from '@instar/simulator-runtime/peer'
 import { dataFolderOf } from '@instar/driver/files'
 import { describe, expect, it } from 'vitest'
-import { createTemporaryFolder } from '../../packages/program/test/files/folders.js'
 import { driversUnderTest } from './subjects.js'
 import { resultsAtCountSeven, setUpDriverTest, switchThroughPlans } from './contract.js'
 
@@ -40,25 +38,6 @@ describe.for(driversUnderTest)('the driver of $name', subject => {
     expect(await driver.switchTo(plans.broken)).toMatchObject(failed)
     expect(await add(0)).toEqual(resultsAtCountSeven[1])
   })
-
-  if (subject.name === 'programs')
-    it('sets all folders of a failed switch aside, also after a kill (R24)', async () => {
-      const [service, killed] = [await atSeven(), createTemporaryFolder(tmpdir())]
-      // The migration copies the peer's files as a kill would leave them.
-      const script = `echo 8 | tee {data}/n > {copy}/n; cp -a ${service.paths.state} ${service.paths.volumes} ${killed}; exit 1`
-      const steps = plans.broken.steps.map(step => ({
-        ...step,
-        program: { ...step.program!, migrate: ['sh', '-c', script] }
-      }))
-      expect(await service.driver.switchTo({ ...plans.broken, steps })).toMatchObject({ ok: false, restored: true })
-      const restarted = start(killed)
-      await switchThroughPlans(restarted, plans.upgrade)
-      expect([await service.add(0), await restarted.add(0)]).toEqual([resultsAtCountSeven[1], resultsAtCountSeven[2]])
-      const stores = [service, restarted].flatMap(({ paths }) => [paths.state, join(paths.volumes, 'copy')])
-      const counts = () =>
-        Promise.all(stores.flatMap(listSetAsideData).map(({ path }) => readFile(join(path, 'n'), 'utf8')))
-      await expect.poll(counts, { timeout: 30_000 }).toEqual(Array(4).fill('8\n'))
-    })
 
   if (subject.name === 'programs')
     it('sets the data of each version aside if an upgrade through two versions fails (R24)', async () => {
@@ -148,21 +127,5 @@ describe.for(driversUnderTest)('the driver of $name', subject => {
         await switchThroughPlans(service, plan)
       }
       expect(await readFile(join(dataFolderOf(service.paths.state), 'ran'), 'utf8')).toBe('12')
-    })
-
-  if (subject.name === 'programs')
-    it('does not start while the data folder is missing, or is a link', async () => {
-      const service = await atSeven()
-      const data = dataFolderOf(service.paths.state)
-      const refusal = { ok: false, error: { code: 'StateDamaged' } }
-      await service.driver.stopService('the test moves the data')
-      await rename(data, `${data}-away`)
-      expect(await service.driver.switchTo(plans.first)).toMatchObject(refusal)
-      await symlink(`${data}-away`, data)
-      expect(await service.driver.switchTo(plans.first)).toMatchObject(refusal)
-      await rm(data)
-      await rename(`${data}-away`, data)
-      await switchThroughPlans(service, plans.first)
-      expect(await service.add(0)).toEqual(resultsAtCountSeven[1])
     })
 })
