@@ -1,49 +1,10 @@
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
-import { listProgramProcesses, type Program, receivesImportedEnvValue, validateProgram } from '@instar/formats'
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { listProgramProcesses, receivesImportedEnvValue, validateProgram } from '@instar/formats'
 import { describe, expect, it } from 'vitest'
-import { writeImage } from '../../../test/fixtures/images.js'
 import { needs } from '../../../test/fixtures/needs.js'
-import { buildComposeProgram, type ImageBuildContext } from '../src/index.js'
+import { createProject, web } from './compose-project.js'
 import { createImageBuildContext } from './workplace.js'
-
-/** Writes a project with the image `./app`. Returns a function that writes its compose file, and builds it. */
-async function createProject(files: Record<string, string> = {}, env: ImageBuildContext['env'] = {}) {
-  const workplace = createImageBuildContext(env)
-  const folder = workplace.newPath()
-  await writeImage(join(folder, 'app'), {
-    layers: [
-      {
-        'etc/passwd': 'app:x:7:8::/home/app:/bin/sh',
-        'etc/app/old': '',
-        'var/run': { type: 'symlink', linkname: '/run' }
-      }
-    ],
-    config: { Entrypoint: ['start'], Cmd: ['serve'], Env: ['MODE=image'], Healthcheck: { Test: ['CMD', 'ping'] } }
-  })
-  for (const [path, text] of Object.entries(files)) {
-    mkdirSync(dirname(join(folder, path)), { recursive: true })
-    writeFileSync(join(folder, path), text, { mode: 0o644 })
-  }
-  const build = async (text: string, earlier?: Program, chosen = {}) => {
-    const file = join(folder, 'compose.yaml')
-    writeFileSync(file, text)
-    const built = await buildComposeProgram(file, {
-      chosen,
-      earlier,
-      workplace,
-      privateFolders: [join(folder, 'keys')]
-    })
-    expect(validateProgram(built.program)).toBeUndefined()
-    const contents = built.bundles.flatMap(({ manifest, source }) =>
-      manifest.files.map(({ path }) => [path, readFileSync(join(source, path), 'utf8')] as const)
-    )
-    return { ...built, notes: built.hints.join('\n'), files: Object.fromEntries(contents) }
-  }
-  return Object.assign(build, { folder })
-}
-
-const web = (fields: string): string => `services: { web: { image: ./app, ${fields} } }`
 
 describe('a compose file', needs('docker-compose'), () => {
   it('gives a process for each service, and the service with the HTTP port is the main one', async () => {
@@ -112,55 +73,6 @@ describe('a compose file', needs('docker-compose'), () => {
     expect(validateProgram({ ...program, endpoints })).toContain('db has only internal networks')
   })
 
-  it("takes no value from the author's environment or from any of its files", async () => {
-    const names = ['PLAIN', 'BARE', 'DEFAULT', 'NEEDED', 'WORD', 'TAG', 'PORT', 'PLACE', 'NESTED', 'EXTENDED', 'OTHER']
-    const values = names.map(name => `${name}=marker`).join('\n')
-    const files = {
-      '.env': `${values}\nCOMPOSE_PROFILES=marker`,
-      'web.env': 'FROM_FILE=marker\nPLAIN=marker',
-      'sub/.env': values,
-      'sub/own.env': 'FROM_OTHER_FILE=marker',
-      'sub/base.yaml': `
-        include: [other.yaml]
-        services:
-          base: { environment: { EXTENDED: "\${EXTENDED:-e}", OTHER: } }
-          one: { image: ./app, env_file: own.env, environment: [BARE, HOME, "A=\${NESTED}"] }`,
-      'sub/other.yaml': 'services: { other: { image: ./app, environment: [BARE] } }'
-    }
-    const build = await createProject(files, Object.fromEntries([...names, 'HOME'].map(name => [name, '/marker'])))
-    const built = await build(`
-      services:
-        one: { extends: { file: sub/base.yaml, service: one } }
-        web:
-          extends: { file: sub/base.yaml, service: base }
-          image: ./\${TAG:-app}
-          command: serve $WORD "\${DEFAULT:-a b}"
-          env_file: web.env
-          environment: [BARE, HOME, 'PLAIN=x\${PLAIN}', 'B=\${NEEDED:?say it}', 'C=\${DEFAULT-\${WORD}}$$']
-          ports: ['\${PORT}:80']
-          volumes: ['\${PLACE}:/media', '~/music:/music:ro']`)
-    expect(JSON.stringify([built.program, built.files, built.hints]).match(/.{0,60}marker/g)).toBeNull()
-    expect(built.program).toMatchObject({
-      run: ['start', 'serve', '{WORD}', '{DEFAULT:-a b}'],
-      env: {
-        BARE: '{BARE}',
-        PLAIN: 'x{PLAIN}',
-        B: '{NEEDED}',
-        C: '{DEFAULT-{WORD}}$',
-        FROM_FILE: '{FROM_FILE}',
-        EXTENDED: '{EXTENDED:-e}'
-      },
-      optionalConfig: ['BARE', 'DEFAULT', 'EXTENDED', 'HOME', 'OTHER'],
-      endpoints: { port: { port: 80 } },
-      volumes: { web_media: { kind: 'folder' }, web_music: { kind: 'folder', kept: true } },
-      processes: {
-        one: { env: { A: '{NESTED}', BARE: '{BARE}', HOME: '{HOME}', FROM_OTHER_FILE: '{FROM_OTHER_FILE}' } }
-      }
-    })
-    expect(built.program.processes?.['one']?.env).toHaveProperty('INSTAR_ENV_FILES', 'sub/own.env')
-    expect(built.program.config).toEqual(expect.arrayContaining(['PLAIN', 'NEEDED', 'WORD', 'NESTED', 'FROM_FILE']))
-  })
-
   it('takes the names of an env_file in all forms that Compose reads', async () => {
     const lines = [
       '\uFEFF# note',
@@ -212,38 +124,7 @@ describe('a compose file', needs('docker-compose'), () => {
       await expect(build(text)).rejects.toThrow('with `include`')
   })
 
-  it('publishes only single files and read-only folders of the project, and lists them', async () => {
-    const build = await createProject({
-      'conf/a': 'A',
-      'conf/.env.local': '',
-      'conf/db.env': '',
-      'app.ini': 'B',
-      values: '',
-      'uploads/photo': 'private'
-    })
-    const mounts = [
-      './conf:/etc/app:ro',
-      './app.ini:/app.ini',
-      './values:/.env:ro',
-      './uploads:/up',
-      './uploads:/shown:ro',
-      '/etc/localtime:/etc/localtime:ro'
-    ]
-    const { program, files, notes, privatePaths } = await build(web(`volumes: ${JSON.stringify(mounts)}`))
-    expect(files).toMatchObject({ 'etc/app/a': 'A', 'app.ini': 'B' })
-    expect(JSON.stringify(files)).not.toMatch(/private|photo|etc\/app\/old/)
-    expect(program.image?.mounts).toEqual({
-      '/etc/app': { readOnly: true },
-      '/.env': { readOnly: true },
-      '/up': { volume: 'uploads' },
-      '/shown': { volume: 'uploads', readOnly: true }
-    })
-    expect(notes).toMatch(/PUBLISHED: conf\/, app.ini, values\.\nWrites to .*: app.ini\.\n.*EMPTY.*uploads/s)
-    expect(privatePaths).toEqual(['conf/.env.local', 'conf/db.env', 'values'])
-  })
-
   it.each([
-    ['volumes: ["./.env:/app/settings:ro"]', 'it would publish your values'],
     ['volumes: ["./alias:/app/settings:ro"]', 'it would publish your values'],
     ['env_file: conf/values, volumes: ["./conf:/conf:ro"]', 'it would publish your values'],
     ['volumes: [".:/app:ro"]', 'keep keys and data outside it'],
@@ -318,15 +199,6 @@ describe('a compose file', needs('docker-compose'), () => {
     const { program } = await build(text)
     expect(program.endpoints).toMatchObject({ port: { process: 'web' }, port_80_two: { process: 'two' } })
     expect((await build(text, program)).program.endpoints).toEqual(program.endpoints)
-  })
-
-  it('never publishes the file of a secret', async () => {
-    const build = await createProject({ 'conf/key': 'top secret' })
-    const withSecret = (more: string) => `${web(`secrets: [api-key]${more}`)}\nsecrets: { api-key: { file: conf/key } }`
-    const { program, files } = await build(withSecret(''))
-    expect(program.config).toEqual(['api_key'])
-    expect(JSON.stringify([program, files])).not.toContain('top secret')
-    await expect(build(withSecret(', volumes: ["./conf:/conf:ro"]'))).rejects.toThrow('would publish your values')
   })
 
   it.for([
