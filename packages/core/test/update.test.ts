@@ -297,3 +297,11 @@ it.each([
   simulation.run(() => peer.state.update.work?.task.step === 'prove')
   expect(peer.state.update.work?.task).toHaveProperty('sources.length', count)
 })
+
+it('begins no update at a peer that has not opted in', () => {
+  const { peer, publish, settle } = start({ config: () => ({}) })
+  const before = committedInstarRelease(peer.state)
+  publish(update('0.2.0'))
+  settle()
+  expect([progressAt(peer), committedInstarRelease(peer.state)]).toEqual([undefined, before])
+})

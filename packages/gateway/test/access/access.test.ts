@@ -30,6 +30,11 @@ test('a peer that has seen the hello of a client or a member cannot call with it
   expect(access.findTokenBySecret(keyAsSecret)).toMatchObject(refused('unknown'))
 })
 
+test.each(['client', 'peer'] as const)('refuses a %s without a credential', async role => {
+  const { access, bare } = await setUp()
+  expect(access.createChannelGuard(thief)({ ...bare, role })).toMatchObject({ code: 'NotAdmitted' })
+})
+
 test('refuses a proof with an unlisted key, a proof for another network, and a certificate of another network', async () => {
   const { access, bare, client, secret } = await setUp()
   const identify = access.createChannelGuard(ann)

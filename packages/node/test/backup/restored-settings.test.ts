@@ -1,4 +1,4 @@
-import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { dataPaths } from '@instar/disk'
@@ -20,4 +20,13 @@ it('names the own databases that a backup lacks (R26)', async () => {
   expect(await mergeRestoredSettings(present, await createPeer({}), index)).toHaveProperty('uncoveredDatabases', [
     'new'
   ])
+})
+
+it('brings back no access that the operator has withdrawn since the backup, but the other values', async () => {
+  const access = { 'grant.web.network': 'yes', 'mount.a': '/photos:/a', 'endpoint.port': 'public:80' }
+  const [present, backup] = [await createPeer({ KEY: 'new' }), await createPeer({ ...access, KEY: 'old' })]
+  await writeFile(backup.config, JSON.stringify({ network: 'a', public: true }))
+  await mergeRestoredSettings(present, backup, { format: 1, network: 'a', peer: '', version: 1, made: '' })
+  expect(JSON.parse(await readFile(backup.serviceConfig, 'utf8'))).toEqual({ KEY: 'old' })
+  expect(JSON.parse(await readFile(backup.config, 'utf8'))).toEqual({ network: 'a' })
 })

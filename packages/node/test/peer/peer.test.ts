@@ -1,11 +1,13 @@
-import { access, mkdir, mkdtemp, readdir, rm } from 'node:fs/promises'
+import { access, mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { dataPaths } from '@instar/disk'
 import { encodeTicket } from '@instar/formats'
+import { SyncService } from '@instar/network'
 import { openDataDirectory } from '@instar/network/store'
 import { pino } from 'pino'
-import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import type { PeerOptions } from '../../src/operator/settings/options.js'
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
+import { type PeerOptions, resolvePeerConfig } from '../../src/operator/settings/options.js'
 import { configureStoppedOrNewPeer } from '../../src/operator/settings/stopped-peer.js'
 import { createPeer, type Peer } from '../../src/peer/peer.js'
 
@@ -81,4 +83,27 @@ test('a driver is loaded only by a peer that needs it', async () => {
   await peer.stop()
   expect(load).not.toHaveBeenCalled()
   await expect(newPeer(() => {}, { drivers, allowPrograms: true })).rejects.toThrow('loaded')
+})
+
+test('a new peer is not public, and allows neither programs nor updates', async () => {
+  const ticket = encodeTicket({ network: 'ab'.repeat(32), addresses: [] })
+  const config = await resolvePeerConfig({ dataDirectory, ticket, runsAs: 'installed' }, undefined)
+  expect(config).toMatchObject({ public: false, allowPrograms: false, selfUpdate: false })
+})
+
+test.each([
+  [[], false],
+  [['shareOutput=true'], true]
+])('with the settings %j, support members get the output: %s', async (settings, isShared) => {
+  const provided = vi.spyOn(SyncService.prototype, 'setDetailsProvider')
+  onTestFinished(() => provided.mockRestore())
+  const peer = await newPeer(() => {}, { settings, className: 'none' })
+  const details = provided.mock.lastCall![0]()
+  await peer.stop()
+  expect(details.shared !== undefined).toBe(isShared)
+})
+
+test('no peer starts with the files of an interrupted restore', async () => {
+  await writeFile(dataPaths(dataDirectory).restoring, '')
+  await expect(newPeer(() => {})).rejects.toThrow('restore')
 })

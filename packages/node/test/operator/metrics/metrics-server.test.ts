@@ -1,10 +1,11 @@
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { createServer, request, type IncomingMessage } from 'node:http'
 import { once } from 'node:events'
-import type { AddressInfo } from 'node:net'
+import type { AddressInfo, Socket } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { parseListenAddress } from '@instar/gateway/control'
 import { pino } from 'pino'
-import { afterEach, expect, it } from 'vitest'
+import { afterEach, expect, it, onTestFinished } from 'vitest'
 import { MetricsServer } from '../../../src/operator/metrics/metrics-server.js'
 
 const servers: MetricsServer[] = []
@@ -44,6 +45,25 @@ it('refuses cross-origin web pages on loopback, and accepts any host name on oth
   expect(await ask(url, 'GET', { origin: 'https://evil.example' })).toMatchObject({ status: 403 })
   const open = (await serve('0.0.0.0:0')).replace('0.0.0.0', '127.0.0.1')
   expect(await ask(open, 'GET', { host: 'peer-1.example' })).toMatchObject({ status: 200 })
+})
+
+it('serves another machine only with a token that the peer admits', async () => {
+  const server = new MetricsServer({
+    address: parseListenAddress('0'),
+    metrics: async () => 'up 1\n',
+    admitsRemote: secret => secret === 'right',
+    log: pino({ enabled: false })
+  })
+  servers.push(server)
+  await server.start()
+  // The requests come over loopback, so give each accepted socket the address of another machine.
+  const disguise = (event: unknown): void =>
+    void Object.defineProperty((event as { socket: Socket }).socket, 'remoteAddress', { value: '192.0.2.1' })
+  subscribe('http.server.request.start', disguise)
+  onTestFinished(() => void unsubscribe('http.server.request.start', disguise))
+  const headers = [{}, { authorization: 'Bearer wrong' }, { authorization: 'Bearer right' }]
+  const responses = await Promise.all(headers.map(each => ask(server.url!, 'GET', each)))
+  expect(responses.map(each => each.status)).toEqual([403, 403, 200])
 })
 
 it('reads the metrics once for simultaneous requests', async () => {
