@@ -11,7 +11,7 @@ beforeEach(async () => {
   network = await createLocalNetwork({ classes: [fixtureModule('alarms/v1')] })
   peer = network.addPeer('one')
   await start()
-}, 60_000)
+})
 afterEach(() => network.stop())
 
 async function start(): Promise<void> {

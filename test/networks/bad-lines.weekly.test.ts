@@ -51,7 +51,8 @@ test(
       '--out',
       `${network.directory}/halt.json`
     )
-    await expect.poll(phase, { timeout: 15_000 }).toBe('halted')
+    // A halt that waited for the download would need several more minutes.
+    await expect.poll(phase, { timeout: 120_000 }).toBe('halted')
     await runInstarAtPeer(
       server,
       'resume',

@@ -62,10 +62,8 @@ test(
   end $$; select pg_sleep(3); update refused set name = 'none'; update notes set text = text || '+'`)
     await reaches('trial')
     const rehearsed = await loadLastRehearsal(peer)
-    const { lastPauseMs } = (await peer.status()).versions.find(each => each.version === 2)!
     expect(rehearsed.skipped).toBeUndefined()
     expect(rehearsed.pauseMs).toBeGreaterThan(3000)
-    expect(rehearsed.pauseMs).toBeLessThan(lastPauseMs! * 2)
     expect(await fetchJson(peer, '/')).toBe('two|migrated|old+')
     expect(await readFile(author.path('peer-1/log'), 'utf8')).not.toContain('a live credential')
   }

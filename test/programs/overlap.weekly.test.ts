@@ -304,7 +304,7 @@ test(
   }
 )
 
-test('an open page keeps only the old server, and the status says so', { timeout: 240_000 }, async () => {
+test('an open page keeps only the old server, and the status says so', async () => {
   const filesOf = (name: string) => ({
     [`${name}/main.mjs`]: overlapServerSource(name),
     [`${name}/worker.mjs`]: `process.title = 'is worker-${name}'; setInterval(Date, 1e6)`

@@ -7,7 +7,7 @@ import { startAsOrdinaryUser } from '../fixtures/ordinary-user.js'
 import type { AuthorWorkspace } from '../fixtures/releases.js'
 
 /** The Vitest options of a test that runs a container image. */
-export const options = { ...needs('bubblewrap', 'busybox', 'crun', 'pasta'), timeout: 240_000 }
+export const options = needs('bubblewrap', 'busybox', 'crun', 'pasta')
 
 const startScript = `#!/bin/sh
 echo starting > /dev/stdout || exit

@@ -13,7 +13,7 @@ createServer((request, response) => {
   response.end(JSON.stringify(['${release}', ...readdirSync(data)].join(' ')))
 }).listen(Number(port), '127.0.0.1')`
 
-test('a peer at which a release crashes goes on to the next one', { timeout: 240_000 }, async () => {
+test('a peer at which a release crashes goes on to the next one', async () => {
   const names = ['one', 'two', 'three']
   const author = await AuthorWorkspace.with(Object.fromEntries(names.map(name => [`${name}/main.mjs`, server(name)])))
   const [first, unfit = first] = await author.start('--program one --ready / -- {node} main.mjs {data} {port}', 2)

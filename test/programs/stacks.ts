@@ -7,10 +7,7 @@ import { AuthorWorkspace } from '../fixtures/releases.js'
 import { startServingPeer, writeShellImage } from './shell-image.js'
 
 /** The Vitest options of a test that runs a compose stack. */
-export const options = {
-  ...needs('root', 'bubblewrap', 'busybox', 'crun', 'pasta', 'docker-compose'),
-  timeout: 240_000
-}
+export const options = needs('root', 'bubblewrap', 'busybox', 'crun', 'pasta', 'docker-compose')
 export const pollOptions = { timeout: 60_000 }
 
 /** The compose settings of each service, apart from `image`. */

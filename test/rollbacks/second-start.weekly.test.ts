@@ -34,8 +34,7 @@ test('a slow second start is no part of the predicted pause', options, async () 
   await author.succeed(`${toRelease(slow)} --schedule manual --no-wait`)
   await peer.until('has rehearsed', it => it.versions.some(each => each.version === 2 && each.rehearsed))
   const { pauseMs, elapsedMs } = await peer.control.rehearse(2)
-  expect(elapsedMs).toBeGreaterThan(15_000)
-  expect(pauseMs).toBeLessThan(15_000)
+  expect(elapsedMs - pauseMs).toBeGreaterThan(15_000)
 })
 
 test('a release passes if the old release cannot restart on the copy either', options, async () => {

@@ -98,7 +98,7 @@ describe('two conflicting descriptors for version 2', () => {
     await expect(at2(first).contains(1)).rejects.toMatchObject({ code: 'Diverged' })
     const anew = await network.client()
     expect(await anew.object(colorSet, first.id, { version: 2, deadlineMs: 30_000 }).contains(1)).toBe(false)
-  }, 240_000)
+  })
 
   test('make a peer roll back if it has the rejected one on trial, and then upgrade to the chosen one', async () => {
     futures = await createForkedNetwork({ first: '0s', second: '1h' })
@@ -130,7 +130,7 @@ describe('two conflicting descriptors for version 2', () => {
     // Data that was written at version 1 must still be there at version 2.
     const client2 = client.object(colorSet, second.id, { version: 2, deadlineMs: 30_000 })
     expect(await client2.contains(7)).toBe(true)
-  }, 240_000)
+  })
 
   test('do not lose a queued call between the two sides, even if the root rejects the version that has queued it', async () => {
     const upgrade = { modules: [fixtureModule('branch-v2')] } as const
@@ -144,5 +144,5 @@ describe('two conflicting descriptors for version 2', () => {
     await resolveFork(futures, second, descriptors.second)
     await first.until('has an empty outbox', ({ host }) => host.outbox?.waiting === 0)
     expect([await at(first).balance(), await at(second).balance()]).toEqual([-5, 5])
-  }, 240_000)
+  })
 })

@@ -26,12 +26,11 @@ test('the members of a private network find each other again after the admission
   for (const peer of [first, present!, absent!]) {
     const status = await peer.until(
       'has the new documents, and knows the others',
-      ({ peerCounts, trust, problems }) => peerCounts.admitted === 2 && trust.fresh && problems.length === 0,
-      20_000
+      ({ peerCounts, trust, problems }) => peerCounts.admitted === 2 && trust.fresh && problems.length === 0
     )
     expect(status.admission.isMarked).toBe(peer === first || undefined)
   }
-}, 240_000)
+})
 
 test('a lapsed member of a private network gets halts but no releases, and comes back with a new certificate', async () => {
   const author = await AuthorWorkspace.with({})
@@ -61,4 +60,4 @@ test('a lapsed member of a private network gets halts but no releases, and comes
     'has caught up',
     ({ newest, trust, problems }) => newest === 3 && trust.fresh && problems.length === 0
   )
-}, 240_000)
+})

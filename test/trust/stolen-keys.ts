@@ -13,7 +13,6 @@ import { createNetwork, network } from '../fixtures/network.js'
 import { expectedExit, extractChapters, runStep } from '../fixtures/runbook.js'
 
 const chapters = extractChapters(await readFile(new URL('../../docs/operating/runbooks.md', import.meta.url), 'utf8'))
-export const timeoutMs = 180_000
 
 /** Starts two peers of a network whose keys are divided among several people. */
 export async function start(): Promise<readonly [LocalPeer, LocalPeer]> {

@@ -42,4 +42,4 @@ test('two authors who release at the same moment read that the version is forked
   const halted = await author.succeed('halt 2 --yes')
   expect(halted).toMatch(/Not (reached|confirmed): 1 \w+ member \(.+\)/)
   expect(halted).toContain('can still install and commit version 2')
-}, 240_000)
+})

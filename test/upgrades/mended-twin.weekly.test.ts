@@ -45,33 +45,29 @@ test('version 1 may call only the contracts of its own classes', async () => {
   )
 })
 
-test(
-  'patches replace a twin that a class still calls, and the twin retires with its last caller',
-  { timeout: 240_000 },
-  async () => {
-    const author = await AuthorWorkspace.with(files)
-    const [peer] = await author.start('--class first.ts', 1)
-    await peer.until('serves', ({ served }) => served !== undefined)
-    await fetchJson(peer, '/write', ['hello'])
-    const read = () => Promise.all([fetchJson(peer, '/read', undefined, 1), fetchJson(peer, '/ask', [peer.id], 2)])
+test('patches replace a twin that a class still calls, and the twin retires with its last caller', async () => {
+  const author = await AuthorWorkspace.with(files)
+  const [peer] = await author.start('--class first.ts', 1)
+  await peer.until('serves', ({ served }) => served !== undefined)
+  await fetchJson(peer, '/write', ['hello'])
+  const read = () => Promise.all([fetchJson(peer, '/read', undefined, 1), fetchJson(peer, '/ask', [peer.id], 2)])
 
-    await author.succeed(`release twin.ts --retire-after 0s ${quickReleaseOptions}`)
-    expect(await read()).toEqual(['faulty hello', 'faulty hello'])
-    expect(await author.succeed(`release mended.ts ${quickReleaseOptions} --verbose`)).toContain(
-      'replaces the past simulation object'
-    )
-    expect(await read()).toEqual(['mended hello', 'mended hello'])
-    await author.succeed(`release listing.ts ${quickReleaseOptions}`)
-    expect(await read()).toEqual(['listed hello', 'listed hello'])
-    await author.succeed(`revert ${quickReleaseOptions}`)
-    expect(await read()).toEqual(['mended hello', 'mended hello'])
+  await author.succeed(`release twin.ts --retire-after 0s ${quickReleaseOptions}`)
+  expect(await read()).toEqual(['faulty hello', 'faulty hello'])
+  expect(await author.succeed(`release mended.ts ${quickReleaseOptions} --verbose`)).toContain(
+    'replaces the past simulation object'
+  )
+  expect(await read()).toEqual(['mended hello', 'mended hello'])
+  await author.succeed(`release listing.ts ${quickReleaseOptions}`)
+  expect(await read()).toEqual(['listed hello', 'listed hello'])
+  await author.succeed(`revert ${quickReleaseOptions}`)
+  expect(await read()).toEqual(['mended hello', 'mended hello'])
 
-    expect(await author.succeed(`release patch.ts ${quickReleaseOptions}`)).toContain(
-      'Callers of Note at version 1 do not get this patch'
-    )
-    await peer.until('has retired version 1', ({ served }) => served?.[0] === 2)
-    expect(await author.fail(2, `release reads-1.ts ${quickReleaseOptions}`)).toContain(
-      'from version 1, which is retired'
-    )
-  }
-)
+  expect(await author.succeed(`release patch.ts ${quickReleaseOptions}`)).toContain(
+    'Callers of Note at version 1 do not get this patch'
+  )
+  await peer.until('has retired version 1', ({ served }) => served?.[0] === 2)
+  expect(await author.fail(2, `release reads-1.ts ${quickReleaseOptions}`)).toContain(
+    'from version 1, which is retired'
+  )
+})

@@ -67,7 +67,7 @@ describe('a rehearsal on a copy of the state', () => {
   })
 })
 
-it('holds a patch whose readEntry crashes, until the operator approves it', { timeout: 120_000 }, async () => {
+it('holds a patch whose readEntry crashes, until the operator approves it', async () => {
   const [peer] = await startPeers('peer')
   await insert(peer!, 14)
   await publish(peer!, modules.patchRefusesEntry)

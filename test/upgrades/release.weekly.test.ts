@@ -5,23 +5,17 @@ import { intSetModule, twinModule } from '../fixtures/modules.js'
 import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/releases.js'
 import { files, startTotals, untilVersionPhase } from './release.js'
 
-const timeout = 240_000
+test('a revert keeps later writes by the twin, and callers of the old version are still served', async () => {
+  const author = await AuthorWorkspace.with({})
+  const [peer] = await author.start(`--class ${intSetModule(1)}`, 1)
+  await author.succeed(`release ${twinModule} ${quickReleaseOptions}`)
+  await author.succeed('call insertColor 7 blue --at-version 2')
+  await author.succeed(`revert ${quickReleaseOptions}`)
+  expect(await peer.status()).toMatchObject({ class: 'IntSet', running: { version: 3 } })
+  for (const version of [1, 3]) expect(await fetchJson(peer, '/contains', [7], version)).toBe(true)
+})
 
-test(
-  'a revert keeps later writes by the twin, and callers of the old version are still served',
-  { timeout },
-  async () => {
-    const author = await AuthorWorkspace.with({})
-    const [peer] = await author.start(`--class ${intSetModule(1)}`, 1)
-    await author.succeed(`release ${twinModule} ${quickReleaseOptions}`)
-    await author.succeed('call insertColor 7 blue --at-version 2')
-    await author.succeed(`revert ${quickReleaseOptions}`)
-    expect(await peer.status()).toMatchObject({ class: 'IntSet', running: { version: 3 } })
-    for (const version of [1, 3]) expect(await fetchJson(peer, '/contains', [7], version)).toBe(true)
-  }
-)
-
-test('a repair installs over a committed version that its callers keep crashing', { timeout }, async () => {
+test('a repair installs over a committed version that its callers keep crashing', async () => {
   const { author, peers, read } = await startTotals(2)
   await author.succeed(`release crashes.ts ${quickReleaseOptions}`)
   const stop = new AbortController()
@@ -38,42 +32,34 @@ test('a repair installs over a committed version that its callers keep crashing'
   await author.succeed('status --check')
 })
 
-test(
-  'a revert installs over a committed version whose module ends every process that loads it',
-  { timeout },
-  async () => {
-    const { author, peers, read } = await startTotals(2)
-    const marks = peers.map(peer => `${peer.dataDirectory}/state/armed`)
-    const bomb = `
+test('a revert installs over a committed version whose module ends every process that loads it', async () => {
+  const { author, peers, read } = await startTotals(2)
+  const marks = peers.map(peer => `${peer.dataDirectory}/state/armed`)
+  const bomb = `
 import { existsSync } from 'node:fs'
 const check = () => { try { if (${JSON.stringify(marks)}.some(existsSync)) process.exit(1) } catch {} }
 check()
 setInterval(check, 100).unref()`
-    await writeFile(author.path('bomb.ts'), files['fixed.ts'] + bomb)
-    await author.succeed(`release bomb.ts ${quickReleaseOptions}`)
-    for (const mark of marks) await writeFile(mark, '')
-    for (const peer of peers) await peer.until('is down', ({ host }) => host.pid === undefined)
+  await writeFile(author.path('bomb.ts'), files['fixed.ts'] + bomb)
+  await author.succeed(`release bomb.ts ${quickReleaseOptions}`)
+  for (const mark of marks) await writeFile(mark, '')
+  for (const peer of peers) await peer.until('is down', ({ host }) => host.pid === undefined)
 
-    await author.succeed(`revert ${quickReleaseOptions}`)
-    expect(await read()).toEqual(['first 150', 'first 150'])
-  }
-)
+  await author.succeed(`revert ${quickReleaseOptions}`)
+  expect(await read()).toEqual(['first 150', 'first 150'])
+})
 
-test(
-  'a revert keeps later writes by the reverse transform, even if the old version is retired',
-  { timeout },
-  async () => {
-    const { author, peers, read } = await startTotals(2)
-    await author.succeed(`release reversible.ts --retire-after 0s ${quickReleaseOptions}`)
-    await peers[0].until('has retired version 1', ({ served }) => served?.[0] === 2)
-    await fetchJson(peers[0], '/add', [7])
-    await author.succeed('peer gc')
-    await author.succeed(`revert ${quickReleaseOptions}`)
-    expect(await read()).toEqual(['first 157', 'first 150'])
-  }
-)
+test('a revert keeps later writes by the reverse transform, even if the old version is retired', async () => {
+  const { author, peers, read } = await startTotals(2)
+  await author.succeed(`release reversible.ts --retire-after 0s ${quickReleaseOptions}`)
+  await peers[0].until('has retired version 1', ({ served }) => served?.[0] === 2)
+  await fetchJson(peers[0], '/add', [7])
+  await author.succeed('peer gc')
+  await author.succeed(`revert ${quickReleaseOptions}`)
+  expect(await read()).toEqual(['first 157', 'first 150'])
+})
 
-test('a rollback by hand asks before it loses writes, and blocks the versions behind it', { timeout }, async () => {
+test('a rollback by hand asks before it loses writes, and blocks the versions behind it', async () => {
   const { author, peers, read } = await startTotals(1)
   await author.succeed(`release move.ts --back copy ${quickReleaseOptions} --stable 1h --no-wait`)
   await untilVersionPhase(peers[0], 2, 'trial')

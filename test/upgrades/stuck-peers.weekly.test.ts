@@ -66,7 +66,7 @@ test('a patch arrives at a peer that is down, although the code of its running v
   await network.publish(peer, patch)
   await peer.until('commits the patch', ({ versions }) => versions.at(-1)?.phase === 'committed', 150_000)
   expect(await (await at()).increment()).toBe(11)
-}, 200_000)
+})
 
 test('the plan lists a new configuration value, and a peer that lacks it still answers the patched peers', async () => {
   const [ready, lacking] = await twoPeers('relay')

@@ -61,4 +61,4 @@ test('strangers that fill the mesh of a peer hide no message from a later neighb
     hub.announcements.announce(createAnnouncementContent(sent))
     await until(() => received === sent, `message ${sent} arrives`)
   }
-}, 180_000)
+})

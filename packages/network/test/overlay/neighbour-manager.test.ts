@@ -71,6 +71,40 @@ it('redials invented peers at a limited rate, and still redials the peers that i
   expect(dialled).toEqual(expect.arrayContaining([named, met]))
 })
 
+it('redials a member within seconds after an outage of an hour', async () => {
+  const member = peerIdFromPrivateKey(await generateKeyPair('Ed25519')).toString()
+  let nowMs = 0
+  const dialledMs: number[] = []
+  const neighbours = new NeighbourManager({
+    book: new PeerAddressBook(
+      'self',
+      () => nowMs,
+      Math.random,
+      () => true
+    ),
+    bootstrap: [`/ip4/127.0.0.1/tcp/1/p2p/${member}`],
+    log: pino({ enabled: false }),
+    now: () => nowMs,
+    random: Math.random,
+    connected: () => new Set(),
+    neighbours: () => new Set(),
+    dial: () => {
+      dialledMs.push(nowMs)
+      return Promise.reject(new Error('timed out'))
+    },
+    hangUp: () => undefined
+  })
+  neighbours.start()
+  onTestFinished(() => neighbours.stop())
+  for (; nowMs < 3_600_000; nowMs += 2000) {
+    neighbours.maintain()
+    await setImmediate()
+  }
+  const gapsMs = dialledMs.map((atMs, i) => (dialledMs[i + 1] ?? nowMs) - atMs)
+  expect(dialledMs[0]).toBe(0)
+  expect(Math.max(...gapsMs)).toBeLessThan(5000)
+})
+
 it('dials one admitted peer if all its many neighbours are strangers', async () => {
   const keys = await Promise.all(Array.from({ length: 25 }, () => generateKeyPair('Ed25519')))
   const peers = keys.map(key => peerIdFromPrivateKey(key).toString())
