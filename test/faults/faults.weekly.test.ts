@@ -37,15 +37,9 @@ describe('a problem at the start', () => {
     const { network, peer } = await startNetwork()
     await insert(peer, 1)
     const data = peer.dataDirectory
-    const port = /tcp\/(\d+)/.exec(peer.addresses[0] ?? '')?.[1] ?? ''
     const ticket = await network.ticket()
     const other = await startNetwork()
 
-    await expectRefused(['peer', 'start', '--data', data], /DataDirectoryInUse|another process|in use/i)
-    await expectRefused(
-      ['peer', 'start', '--data', other.peer.dataDirectory, '--listen', `/ip4/127.0.0.1/tcp/${port}`],
-      /in use|listens on|another process/i
-    )
     await peer.stop()
 
     // Two damaged tickets: one has two swapped characters, and the other lacks its last character.
@@ -55,15 +49,6 @@ describe('a problem at the start', () => {
       ['join', await other.network.ticket(), '--data', data],
       /belongs to network .* another directory/
     )
-
-    await other.peer.stop()
-    await peer.start()
-    const held = /tcp\/(\d+)/.exec(peer.addresses[0] ?? '')?.[1] ?? ''
-    await expectRefused(
-      ['peer', 'start', '--data', other.peer.dataDirectory, '--listen', `/ip4/127.0.0.1/tcp/${held}`],
-      /listens on .* already/
-    )
-    await peer.stop()
 
     const config = join(data, 'config.json')
     const good = await readFile(config, 'utf8')

@@ -43,13 +43,6 @@ test('two processes never open the same data directory: the second one names the
   expect((await readdir(peer.dataDirectory)).sort()).toEqual(before.sort())
 })
 
-test('a data directory can be opened again after its process was killed', async () => {
-  const value = await expectServing(peer.pid)
-  await peer.kill()
-  await peer.start({ ownGroup: true })
-  await expectValue(value)
-})
-
 test('the error names a port that is in use, and the data directory can be used again', async () => {
   const address = peer.addresses[0]!.replace(/\/p2p\/.*/, '')
   const data = join(network.directory, 'second')

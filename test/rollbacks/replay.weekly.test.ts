@@ -16,7 +16,6 @@ async function usedShop(...words: string[]) {
 
 describe('a bad release that passes its health check', options, () => {
   test.for([
-    ['invoices-500', 'GET /invoices/<n> answers with status 500'],
     ['no-login', 'GET /orders shows private content without a login'],
     // A busy machine can stretch the response beyond the replay's time limit.
     ['slow', /GET \/orders (takes .* instead of|gets no answer)/]

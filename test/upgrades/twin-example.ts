@@ -33,7 +33,7 @@ export const isVersionInPhase =
     status.versions.some(each => each.version === version && each.phase === phase)
 
 /** Makes the old class fail twice on trial, and asserts that the peer rolls back with every acknowledged call. */
-export async function expectRollback(faults?: string): Promise<void> {
+export async function expectRollback(faults: string): Promise<void> {
   const peer = await start(faults)
   await publish(peer, fixtureModule('faulty/twin-throws-on-trial'), '10m')
   await untilServesBothVersions(peer)
@@ -46,12 +46,10 @@ export async function expectRollback(faults?: string): Promise<void> {
   const insertThirteen = async (): Promise<unknown> =>
     (await createVersionCallers(peer, 3000)).so.insertColor(13, 'green').catch((error: unknown) => error)
   const refused = Promise.all([insertThirteen(), insertThirteen()])
-  if (faults !== undefined) {
-    await peer.ended()
-    await peer.start()
-    // Repeat the calls, because the peer may have been killed before it recorded the failures.
-    await Promise.all([insertThirteen(), insertThirteen()])
-  }
+  await peer.ended()
+  await peer.start()
+  // Repeat the calls, because the peer may have been killed before it recorded the failures.
+  await Promise.all([insertThirteen(), insertThirteen()])
   const status = await peer.until('rolled back', isVersionInPhase(2, 'rolledBack'))
   expect(status.running.version).toBe(1)
   expect(status.versions.find(each => each.version === 2)?.reason).toMatch(/no thirteen today/)

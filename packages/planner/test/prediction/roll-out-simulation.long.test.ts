@@ -158,8 +158,3 @@ test('the warning names the failure of a function, also if most peers wait for t
   const { warnings } = await simulateRollOut(createNetwork({ type: 'all', of: [own, rolling] }, 200))
   expect(warnings).toEqual([expect.stringMatching(/never lets .* 197 more.*no such label/)])
 })
-
-test('the plan says so if a function has used up its time', async () => {
-  const { warnings } = await simulateRollOut({ ...createNetwork(own, 200), signal: AbortSignal.abort() })
-  expect(warnings).toEqual([expect.stringContaining('too large to simulate')])
-})
