@@ -1,5 +1,5 @@
 // A service opens its port, and then migrates. A second start would skip the rest. The variants need no processes: see
-// packages/program/test/supervisor and packages/core/test/first-start.test.ts.
+// packages/program/test/supervisor and packages/core/test/first-start.slow.test.ts.
 
 import { expect, test } from 'vitest'
 import { quickReleaseOptions } from '../fixtures/releases.js'

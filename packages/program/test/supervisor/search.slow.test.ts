@@ -1,6 +1,6 @@
 // Searches random stacks and random orders of exits, readiness, backups, commands, restarts and reboots for a breach of the supervisor's
 // rules. The model plays the driver and the processes. It judges only by the effects, and keeps its own account of each migration.
-// The core's side of a reboot has its own search in packages/core/test/first-start.test.ts.
+// The core's side of a reboot has its own search in packages/core/test/first-start.slow.test.ts.
 
 import * as fc from 'fast-check'
 import { assert, expect, it } from 'vitest'
