@@ -1,16 +1,24 @@
-// Writes the test vectors of this release to test/releases/vectors/<release>/: the data directories and keys of three networks, and wire
-// messages. The first network has a class. The second is private, and has a program with channels. The third has a class with collections.
-// Run it as the last step of a release. The commit that adds its files is that release. The keys protect nothing.
+// Writes the test vectors of this release to test/releases/vectors/<release>/. Run it as the last step of a release. The keys protect nothing.
+//
+//   home.tar.gz       the data directories and keys of three networks. The first has a class. The second is private, and has a program with
+//                     channels. The third has a class with collections
+//   messages.json     wire messages
+//   backups.tar.zst   a backup and the keys for each service in test/releases/backup-kinds.ts
+//   bundles.tar.zst   a data directory and the keys for each kind of bundle in test/releases/bundle-kinds.ts
 //
 //   npm run vectors [-- <another folder>]
+//   npm run vectors -- --release 0.6.0    builds that release from its commit, and lets it write the backups and bundles that its vectors lack
+//
+// The images need Linux on x64, a C compiler, crun, pasta and Docker Compose.
 
 import { execFileSync } from 'node:child_process'
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
-import { gzipSync } from 'node:zlib'
+import { parseArgs } from 'node:util'
+import { constants, gunzipSync, gzipSync, zstdCompressSync } from 'node:zlib'
 import { createControlClient } from '@instar/cli'
-import { CallError, instarVersion } from '@instar/formats'
+import { CallError, instarVersion, isLaterRelease } from '@instar/formats'
 import { readControlApiAccess } from '@instar/node/control'
 import { encodeHello } from '@instar/rpc'
 import { summariseTrustHeads, restoreTrustState } from '@instar/signer/internal'
@@ -32,29 +40,82 @@ import { encodeCallHeader } from '../packages/rpc/dist/call/call-header.js'
 import { encodeCallError } from '../packages/rpc/dist/call/call-error-codec.js'
 import { encodeEnvelope } from '../packages/topics/dist/envelope.js'
 import { writeImage } from '../test/fixtures/images.ts'
+import { backupKinds, listBackupKinds } from '../test/releases/backup-kinds.ts'
+import { bundleKinds } from '../test/releases/bundle-kinds.ts'
 import { clone, Installation, stopPeers } from '../test/releases/installation.ts'
 import { contentOf } from '../test/releases/messages.ts'
 import { newFeatures } from '../test/releases/new-features.ts'
 import { atOnce, createNotes, notesFolder, writeGrpcRelease } from '../test/releases/notes.ts'
+import { findOrBuildRelease } from '../test/releases/released-builds.ts'
+import { peer as onlyPeer } from '../test/releases/vector-peer.ts'
 
+const { values, positionals } = parseArgs({ options: { release: { type: 'string' } }, allowPositionals: true })
+const release = values.release ?? instarVersion
+const isThisBuild = values.release === undefined
+const destination = positionals[0] ?? join(clone, 'test/releases/vectors', release)
 const home = mkdtempSync(join(tmpdir(), 'instar-vectors-'))
+let built = clone
 try {
-  const first = await runClass(new Installation(clone, home))
-  const second = await runPrivateProgram(installInFolder('private'))
-  await stopPeers()
-  const third = await runCollections(installInFolder('letters'))
-  await stopPeers()
-  const messages = [...first.messages, ...second.messages, ...third.messages, ...(await releaseNewFeatures())]
-  const further = { privateNetwork: second.network, letters: third.letters }
-  write({ writtenAt: new Date().toISOString(), ...first, ...further, messages })
+  mkdirSync(destination, { recursive: true })
+  if (isThisBuild) await writeHomeAndMessages()
+  else built = await findOrBuildRelease(release, home)
+  const isWanted = name => isThisBuild || !existsSync(join(destination, name))
+  if (isWanted('backups.tar.zst')) await writeBackups()
+  if (isWanted('bundles.tar.zst') && !isLaterRelease('0.6.0', release)) await writeBundles()
+  console.log(`Wrote ${destination}. Commit it${isThisBuild ? `: that commit is Instar ${release}` : ''}.`)
 } finally {
   await stopPeers()
   rmSync(home, { recursive: true, force: true })
 }
 
+async function writeHomeAndMessages() {
+  const first = await runClass(new Installation(clone, home))
+  const second = await runPrivateProgram(installInFolder('private'))
+  await stopPeers()
+  const third = await runCollections(installWithoutLibraries('letters'))
+  await stopPeers()
+  const messages = [...first.messages, ...second.messages, ...third.messages, ...(await releaseNewFeatures())]
+  const further = { privateNetwork: second.network, letters: third.letters }
+  write({ writtenAt: new Date().toISOString(), ...first, ...further, messages })
+}
+
+async function writeBackups() {
+  const kinds = listBackupKinds(release)
+  for (const kind of kinds) {
+    const instar = installWithoutLibraries(`backups/${kind}`)
+    await backupKinds[kind].create(instar, release)
+    await instar.run(onlyPeer, 'peer', 'backup', 'peer.backup')
+    await stopPeers()
+    // The backup of a program records the path of its data folder, so it names the temporary folder.
+    assertNoPaths(gunzipSync(readFileSync(join(instar.home, 'peer.backup'))))
+  }
+  writeKinds(
+    'backups',
+    kinds.flatMap(kind => [`${kind}/keys`, `${kind}/peer.backup`])
+  )
+}
+
+async function writeBundles() {
+  for (const [kind, create] of Object.entries(bundleKinds)) {
+    await create(installWithoutLibraries(`bundles/${kind}`))
+    await stopPeers()
+  }
+  writeKinds(
+    'bundles',
+    Object.keys(bundleKinds).flatMap(kind => [`${kind}/keys`, `${kind}/${onlyPeer}`])
+  )
+}
+
+/** Returns an installation whose bundles contain no third-party code. */
+function installWithoutLibraries(name) {
+  const instar = installInFolder(name)
+  instar.validators = './zod-stand-in.js'
+  return instar
+}
+
 function installInFolder(name) {
-  mkdirSync(join(home, name))
-  return new Installation(clone, join(home, name))
+  mkdirSync(join(home, name), { recursive: true })
+  return new Installation(built, join(home, name))
 }
 
 async function runClass(instar) {
@@ -134,7 +195,6 @@ async function runPrivateProgram(instar) {
  * which the upgrade has converted. The receiver is away, and still has version 1.
  */
 async function runCollections(instar) {
-  instar.validators = './zod-stand-in.js'
   await instar.create('sender', "export { adopted as default } from './letters-collections.js'")
   await instar.start('receiver', await instar.ticket('sender'))
   const findId = async peer => (await instar.until(peer, 'has met', ({ peerCounts }) => peerCounts.admitted === 1)).peer
@@ -256,19 +316,31 @@ function withOptionalFields(envelope) {
   return sealAnnouncement({ ...statement, ...fields }, identity)
 }
 
-/** The directories go into an archive, because git would lose their modes and ignore the files `*.log` of LevelDB. */
 function write(facts) {
-  const options = ['--owner=0', '--group=0', '--numeric-owner', '--exclude=log', '--exclude=LOG*']
   const folders = ['keys', 'one', 'two', 'private/keys', 'private/vendor', 'private/customer']
   folders.push('letters/keys', 'letters/sender', 'letters/receiver')
-  const tar = execFileSync('tar', ['--create', ...options, ...folders], { cwd: home, maxBuffer: 2 ** 24 })
-  const json = `${JSON.stringify(facts, undefined, 2)}\n`
-  for (const path of [basename(home), `${clone}/`])
-    if (tar.includes(path) || json.includes(path))
-      throw new Error(`The vectors contain the path ${path} of this machine.`)
-  const folder = process.argv[2] ?? join(clone, 'test/releases/vectors', instarVersion)
-  mkdirSync(folder, { recursive: true })
-  writeFileSync(join(folder, 'home.tar.gz'), gzipSync(tar))
-  writeFileSync(join(folder, 'messages.json'), json)
-  console.log(`Wrote ${folder}. Commit it: that commit is Instar ${instarVersion}.`)
+  const [tar, json] = [packFolders(home, folders), `${JSON.stringify(facts, undefined, 2)}\n`]
+  for (const content of [tar, json]) assertNoPaths(content, basename(home))
+  writeFileSync(join(destination, 'home.tar.gz'), gzipSync(tar))
+  writeFileSync(join(destination, 'messages.json'), json)
+}
+
+/** Each bundle contains the same functions for authors. Unlike gzip, zstd stores them only once. */
+function writeKinds(name, paths) {
+  writeFileSync(join(home, name, 'written-at'), new Date().toISOString())
+  const tar = packFolders(join(home, name), ['written-at', ...paths])
+  assertNoPaths(tar, basename(home))
+  const params = { [constants.ZSTD_c_compressionLevel]: 19 }
+  writeFileSync(join(destination, `${name}.tar.zst`), zstdCompressSync(tar, { params }))
+}
+
+/** The directories go into an archive, because git would lose their modes and ignore the files `*.log` of LevelDB. */
+function packFolders(cwd, paths) {
+  const options = ['--owner=0', '--group=0', '--numeric-owner', '--exclude=log', '--exclude=LOG*']
+  return execFileSync('tar', ['--create', ...options, ...paths], { cwd, maxBuffer: 2 ** 26 })
+}
+
+function assertNoPaths(content, ...more) {
+  for (const path of [`${clone}/`, `${built}/`, ...more])
+    if (content.includes(path)) throw new Error(`The vectors contain the path ${path} of this machine.`)
 }

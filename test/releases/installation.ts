@@ -1,4 +1,4 @@
-// Drives any release of Instar through its own `instar` command, because the control API of one release refuses the client of another.
+// Drives any release of Instar through its own `instar` command.
 // `scripts/write-vectors.mjs` imports this file without compiling it.
 
 import { execFile, spawn } from 'node:child_process'
@@ -7,7 +7,9 @@ import { cp, mkdir, readFile, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import type { PeerStatus } from '@instar/node/control'
+import { createControlClient } from '@instar/cli'
+import { errorCodeOf } from '@instar/formats'
+import { type PeerStatus, readControlApiAccess } from '@instar/node/control'
 
 /** The root folder of this repository. */
 export const clone = join(import.meta.dirname, '../..')
@@ -15,9 +17,15 @@ export const clone = join(import.meta.dirname, '../..')
 const stops = new Map<string, () => Promise<unknown>>()
 const waitTimeoutMs = 240_000
 /** The main module of a release can import these. */
-const classFiles = ['tally', 'courier', 'courier-twin', 'letters', 'letters-stored', 'letters-collections'].map(
-  name => `${name}.ts`
-)
+const classFiles = [
+  'tally',
+  'courier',
+  'courier-twin',
+  'letters',
+  'letters-stored',
+  'letters-collections',
+  'letters-by-hand'
+].map(name => `${name}.ts`)
 
 /** Stops all peers that any installation has started. */
 export async function stopPeers(): Promise<void> {
@@ -69,7 +77,7 @@ export class Installation {
       'network',
       'create',
       '--class',
-      await this.#module(1, main),
+      await this.writeModule(1, main),
       '--keys',
       'keys',
       '--no-passphrase',
@@ -109,7 +117,7 @@ export class Installation {
     ...more: readonly string[]
   ): Promise<void> {
     const quickly = ['--schedule', schedule, '--probation', '0s', '--stable', '0s', '--no-wait']
-    await this.sign(peer, 'release', await this.#module(version, main), ...quickly, ...more)
+    await this.sign(peer, 'release', await this.writeModule(version, main), ...quickly, ...more)
   }
 
   /** Calls a method through a peer, and returns the result. */
@@ -120,12 +128,10 @@ export class Installation {
   /** Waits until the status of a peer meets a condition. The peer may restart meanwhile. */
   async until(peer: string, what: string, holds: (status: PeerStatus) => boolean): Promise<PeerStatus> {
     const endMs = performance.now() + waitTimeoutMs
-    // Back off, because each poll starts a process, which is too expensive to do three times a second during a long wait.
-    for (let pauseMs = 300; ; pauseMs = Math.min(1.2 * pauseMs, 2000)) {
-      const text = await this.run(peer, 'status', '--json').catch(String)
-      const status = text.startsWith('{') ? (JSON.parse(text) as PeerStatus) : undefined
-      if (status !== undefined && holds(status)) return status
-      if (performance.now() > endMs) throw new Error(`${peer} never ${what}: ${text}`)
+    for (let pauseMs = 100; ; pauseMs = Math.min(1.2 * pauseMs, 1000)) {
+      const status = await this.#fetchStatus(peer).catch(String)
+      if (typeof status !== 'string' && holds(status)) return status
+      if (performance.now() > endMs) throw new Error(`${peer} never ${what}: ${JSON.stringify(status)}`)
       await delay(pauseMs)
     }
   }
@@ -145,7 +151,8 @@ export class Installation {
     )
   }
 
-  async #module(version: number, main = "export { default } from './tally.js'"): Promise<string> {
+  /** Writes a project that uses the libraries of this installation, and returns the path of its main module. */
+  async writeModule(version: number, main = "export { default } from './tally.js'"): Promise<string> {
     const project = join(this.home, `source-${version}`)
     await mkdir(project)
     await symlink(join(this.#folder, 'node_modules'), join(project, 'node_modules'))
@@ -158,6 +165,16 @@ export class Installation {
     await writeFile(join(project, 'package.json'), '{ "name": "tally", "type": "module" }')
     await writeFile(join(project, 'main.ts'), `${main}\nexport const version = ${version}\n`)
     return join(project, 'main.ts')
+  }
+
+  /** Asks the peer directly, because a process for each poll would cost more than the peers. An older peer needs its own command. */
+  async #fetchStatus(peer: string): Promise<PeerStatus> {
+    try {
+      return await createControlClient(await readControlApiAccess(join(this.home, peer))).status()
+    } catch (thrown) {
+      if (errorCodeOf(thrown) !== 'OtherRelease') throw thrown
+      return JSON.parse(await this.run(peer, 'status', '--json')) as PeerStatus
+    }
   }
 }
 

@@ -5,7 +5,7 @@ import { change, collection, defineClass, defineUpgrade } from '@instar/simulato
 import * as z from 'zod'
 import { contract, defineLettersContract, Letters, type LetterStore, TextLetter } from './letters.js'
 
-const MessageLetter = z.object({ number: z.int(), message: z.string() })
+export const MessageLetter = z.object({ number: z.int(), message: z.string() })
 const messageContract = defineLettersContract(MessageLetter)
 
 abstract class CollectedLetters<Letter> extends Letters<Letter> {
@@ -28,11 +28,13 @@ export const adopted = defineClass(contract, TextLetters, {
   collections: { letters: collection(z.string(), TextLetter, { indexes }) }
 })
 
+export const messageLetters = defineClass(messageContract, MessageLetters, {
+  collections: { letters: collection(z.string(), MessageLetter, { indexes }) }
+})
+
 export default defineUpgrade({
   from: adopted,
-  to: defineClass(messageContract, MessageLetters, {
-    collections: { letters: collection(z.string(), MessageLetter, { indexes }) }
-  }),
+  to: messageLetters,
   changes: [change(TextLetter, MessageLetter, { renamed: { text: 'message' } })],
   unchanged: ['counts']
 })

@@ -1,5 +1,5 @@
 // For each feature that 0.6.0 has added to descriptors, a service and a release of it that uses the feature. Collections have their own
-// story, in real-update.long.test.ts. `scripts/write-vectors.mjs` imports this file without compiling it.
+// story, in last-release.long.test.ts. `scripts/write-vectors.mjs` imports this file without compiling it.
 
 import type { Installation } from './installation.js'
 import { createNotes, notesFolder } from './notes.ts'
@@ -11,11 +11,11 @@ interface NewFeature {
   release(by: Installation, peer: string): Promise<unknown>
 }
 
-const redirectingTally = `import { defineClass } from '@instar/simulator-runtime'
+export const redirectingTally = `import { defineClass } from '@instar/simulator-runtime'
 import { Tally, tally } from './tally.js'
 export default defineClass(tally, class extends Tally { total() { this.ctx.redirect('/') } }, { headers: true })`
 
-const lettersWithPrice = `import { defineClass, defineContract, query, revision } from '@instar/simulator-runtime'
+export const lettersWithPrice = `import { defineClass, defineContract, query, revision } from '@instar/simulator-runtime'
 import * as z from 'zod'
 import { contract, Letters } from './letters.js'
 const priced = defineContract('Letters', { ...contract.methods, price: query(z.tuple([]), revision(2, z.int())) })

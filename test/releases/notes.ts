@@ -18,6 +18,18 @@ export async function notesFolder({ home }: Installation, version: number): Prom
   return name
 }
 
+/** Like `notesFolder`, with these steps in the folder `steps`. Each step appends its name to the file `ran` in the volume `media`. */
+export async function notesFolderWithSteps(by: Installation, version: number, ...steps: string[]): Promise<string> {
+  const name = await notesFolder(by, version)
+  await mkdir(join(by.home, name, 'steps'))
+  for (const step of steps) {
+    // The option `--migrate` of Instar 0.3.0 passes the volume as an argument.
+    const script = `#!/bin/sh\necho ${step} >> "\${1:-$INSTAR_MEDIA}/ran"`
+    await writeFile(join(by.home, name, 'steps', step), script, { mode: 0o755 })
+  }
+  return name
+}
+
 /** Creates a network of the notes program, and starts no peer. */
 export async function createNotes(by: Installation, peer: string, ...words: readonly string[]): Promise<void> {
   const program = ['--program', await notesFolder(by, 1), '--ready', '/healthz', ...words]

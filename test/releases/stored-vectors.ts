@@ -1,7 +1,9 @@
 // Reads a folder that scripts/write-vectors.mjs has written, and runs its data directories with this build.
 
+import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
+import { zstdDecompressSync } from 'node:zlib'
 import { encodeTicket, parseTicket } from '@instar/formats'
 import type { PeerStatus } from '@instar/node/control'
 import { expect, test } from 'vitest'
@@ -36,30 +38,50 @@ export async function unpackVectorHome(folder: string): Promise<string> {
   return home
 }
 
-/** Declares the tests that read the messages, and start peers from the data directories. */
-export function testVectors(folder: string): void {
+/** Lists the kinds in a release's archive of backups or bundles. */
+export function listStoredKinds(folder: string, name: 'backups' | 'bundles'): string[] {
+  const paths = execFileSync('tar', ['-t'], { input: readArchive(folder, name), encoding: 'utf8' })
+  return [...new Set(paths.match(/^[\w-]+(?=\/)/gm))]
+}
+
+/** Unpacks the backup or the data directory of one kind into a new folder, which is removed after the test. */
+export async function unpackKind(folder: string, name: 'backups' | 'bundles', kind: string) {
+  const root = await createHome()
+  execFileSync('tar', ['-x', 'written-at', kind], { cwd: root, input: readArchive(folder, name) })
+  return { home: join(root, kind), writtenAt: readFileSync(join(root, 'written-at'), 'utf8') }
+}
+
+function readArchive(folder: string, name: string): Buffer {
+  return zstdDecompressSync(readFileSync(join(folder, `${name}.tar.zst`)))
+}
+
+/** Returns this build with a fake clock that is `days` after `writtenAt`. A real clock would not do, because documents and invitations expire. */
+export async function installDaysLater(home: string, writtenAt: string, days = 0.01): Promise<Installation> {
+  const clock = await createFakedClock(join(home, 'clock'))
+  await clock.setDays(Number((days + (Date.parse(writtenAt) - Date.now()) / 86_400_000).toFixed(4)))
+  // The offset never changes, so libfaketime need not read its file at each look at the clock.
+  return new Installation(clone, home, { ...clock.env, FAKETIME_NO_CACHE: undefined })
+}
+
+/** Declares the test that reads the messages. */
+export function testMessages(folder: string): void {
   test('each message keeps its meaning', async () => {
     const { network, messages } = readVectorMetadata(folder)
     for (const message of messages)
       expect(await contentOf(message, network), message.kind).toMatchObject(message.content)
   })
+}
 
-  /**
-   * Unpacks the vectors, and returns an installation whose fake clock is `days` after the vectors were written. A real clock would not do,
-   * because documents and invitations expire.
-   */
-  async function daysLater(days: number, subfolder = ''): Promise<Installation> {
-    const home = await unpackVectorHome(folder)
-    const clock = await createFakedClock(join(home, 'clock'))
-    await clock.setDays(
-      Number((days + (Date.parse(readVectorMetadata(folder).writtenAt) - Date.now()) / 86_400_000).toFixed(4))
-    )
-    return new Installation(clone, join(home, subfolder), clock.env)
-  }
+async function daysLater(folder: string, days: number, subfolder = ''): Promise<Installation> {
+  const home = await unpackVectorHome(folder)
+  return installDaysLater(join(home, subfolder), readVectorMetadata(folder).writtenAt, days)
+}
 
+/** Declares the test that adds a peer and a release to the first network. */
+export function testTicketAndKeys(folder: string): void {
   test('the ticket admits a peer, and the keys sign a release that keeps the state', needs('faketime'), async () => {
     const { network, ticket } = readVectorMetadata(folder)
-    const instar = await daysLater(0.01)
+    const instar = await daysLater(folder, 0.01)
     await instar.start('one')
     const { addresses } = await instar.committed('one', 2)
     await instar.start('two', encodeTicket({ network, addresses }))
@@ -71,9 +93,12 @@ export function testVectors(folder: string): void {
       expect(await instar.call(peer, 'total')).toBe(total)
     }
   })
+}
 
+/** Declares the tests that start peers from the data directories. */
+export function testDirectories(folder: string): void {
   test('a peer serves its state with its old code twenty years later', needs('faketime'), async () => {
-    const instar = await daysLater(20 * 365)
+    const instar = await daysLater(folder, 20 * 365)
     await instar.start('one')
     expect(await instar.call('one', 'add', '1')).toBe(43)
   })
@@ -82,7 +107,7 @@ export function testVectors(folder: string): void {
   if (basename(folder) === '0.2.0') return
   test('a private network keeps its marks, its channels and the data of its program', needs('faketime'), async () => {
     const network = readVectorMetadata(folder).privateNetwork!
-    const instar = await daysLater(0.01, 'private')
+    const instar = await daysLater(folder, 0.01, 'private')
     await instar.start('vendor')
     const { addresses } = await instar.until('vendor', 'runs', () => true)
     await instar.start('customer', encodeTicket({ network, addresses }), ['--http', '0'])
@@ -102,7 +127,7 @@ export function testVectors(folder: string): void {
   if (/^0\.[345]\./.test(basename(folder))) return
   test('an unfinished conversion keeps its entries, its timer and its queued call', needs('faketime'), async () => {
     const { network, sender } = readVectorMetadata(folder).letters!
-    const instar = await daysLater(0.01, 'letters')
+    const instar = await daysLater(folder, 0.01, 'letters')
     // The host does not inherit the fake clock. So the timer of vectors that this build has just written may not be due yet.
     const patiently = { timeout: 150_000, interval: 1000 }
     const received = (peer: string, from: string, version: number) =>

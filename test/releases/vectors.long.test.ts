@@ -1,19 +1,16 @@
-// Reads the vectors of the earlier releases. This build writes vectors too, so that the tests also cover a format that is not released yet.
+// Starts peers from the vectors of all releases. `vectors.slow.test.ts` has the newest data directories, and all tests without peers.
 
-import { mkdtempSync } from 'node:fs'
-import { rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe } from 'vitest'
-import { refusedReleases, releases, run, vectors } from './home.js'
-import { clone } from './installation.js'
-import { testVectors } from './stored-vectors.js'
+import { describe } from 'vitest'
+import { releasesWithBundles, supportedReleases, vectors } from './home.js'
+import { testRestoredPeers } from './stored-backups.js'
+import { testBundles } from './stored-bundles.js'
+import { listStoredKinds, testDirectories, testTicketAndKeys } from './stored-vectors.js'
 
-const thisBuild = mkdtempSync(join(tmpdir(), 'instar-'))
-beforeAll(() => run(process.execPath, [join(clone, 'scripts/write-vectors.mjs'), thisBuild]), 600_000)
-afterAll(() => rm(thisBuild, { recursive: true, force: true }))
-
-const earlier = releases.slice(0, -1).filter(each => !refusedReleases.includes(each))
-
-describe.each(earlier)('the vectors of %s', release => testVectors(join(vectors, release)))
-describe('the vectors of this build', () => testVectors(thisBuild))
+describe.each(supportedReleases)('the vectors of %s', release => {
+  const folder = join(vectors, release)
+  if (release !== supportedReleases.at(-1)) testDirectories(folder)
+  testTicketAndKeys(folder)
+  testRestoredPeers(folder, release)
+  if (releasesWithBundles.includes(release)) testBundles(folder, listStoredKinds(folder, 'bundles'))
+})

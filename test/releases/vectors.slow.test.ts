@@ -3,9 +3,13 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { instarVersion } from '@instar/formats'
 import { describe, expect, test } from 'vitest'
-import { refusedReleases, releases, run, vectors } from './home.js'
+import { bundleKinds } from './bundle-kinds.js'
+import { refusedReleases, releases, releasesWithBundles, run, supportedReleases, vectors } from './home.js'
 import { clone, Installation } from './installation.js'
-import { readJsonFile, testVectors, unpackVectorHome } from './stored-vectors.js'
+import { releaseCommits } from './released-builds.js'
+import { testBackupFiles } from './stored-backups.js'
+import { bundleChecks } from './stored-bundles.js'
+import { listStoredKinds, readJsonFile, testDirectories, testMessages, unpackVectorHome } from './stored-vectors.js'
 
 test('every package has the number of this release', () => {
   for (const file of globSync(['package.json', 'packages/*/package.json'], { cwd: clone }))
@@ -25,8 +29,21 @@ test.each(refusedReleases)('a data directory of Instar %s is refused, and stays 
   })
 })
 
-// vectors.long.test.ts reads those of the earlier releases.
-describe(`the vectors of ${newest}`, () => testVectors(join(vectors, newest)))
+test('each earlier release has a commit', () => {
+  expect(Object.keys(releaseCommits)).toEqual(supportedReleases.filter(each => each !== instarVersion))
+})
+
+test('each kind of bundle has a test, also one that only the vectors still have', () => {
+  const stored = releasesWithBundles.flatMap(release => listStoredKinds(join(vectors, release), 'bundles'))
+  expect(new Set([...stored, ...Object.keys(bundleKinds)])).toEqual(new Set(Object.keys(bundleChecks)))
+})
+
+// vectors.long.test.ts starts peers from the backups, the bundles and the earlier data directories, and uses the tickets and keys.
+describe.each(supportedReleases)('the vectors of %s', release => {
+  testMessages(join(vectors, release))
+  testBackupFiles(join(vectors, release), release)
+  if (release === newest) testDirectories(join(vectors, release))
+})
 
 test('a directory of a newer release starts if it is readable, and otherwise asks for an update', async () => {
   const home = await unpackVectorHome(join(vectors, newest))
