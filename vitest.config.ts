@@ -1,18 +1,11 @@
 import { existsSync, globSync, readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
-import { dirname, join, matchesGlob } from 'node:path'
+import { dirname, join, matchesGlob, relative } from 'node:path'
 import { defaultExclude, defineConfig, type Plugin } from 'vitest/config'
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
 
 const unit = 'packages/*/test/**/*.test.ts'
 const endToEnd = 'test/*/**/*.test.ts'
-// These tests depend on the timing of many peers, or measure processor time, so no other test runs beside them.
-const alone = ['test/docs/demo.long.test.ts', 'test/peers/many-*.test.ts']
-// These files take minutes, which their amount of code does not show.
-const longest = /\/(storm|update|page|database|machine-samples)\.slow\./
-// These files are the longest of `.ci/long`.
-const longestOfLong =
-  /\/((limit-under-faults|slots)\.slow|(upgrade-scenarios|recipes|etcd.*|last-release|real-update|bad-lines|outages|one-order|five-years|jupyterhub|broken-releases|limits|correct-.*)\.long)\./
 
 // A file's name says which job runs it. `--mode` names the job; without it, vitest runs the files of all jobs.
 const jobs = {
@@ -80,30 +73,32 @@ const builtModules: Plugin = {
 }
 
 /**
- * Starts the longest files first, so that no core idles at the end of a job. Behind the known ones, it takes the amount of code as a guess.
- * Vitest counts only the file itself, so it would start a short list of long cases last. The files of a project stay together, because
- * a worker restarts when the project changes.
+ * Starts the longest files first, so that no core idles at the end of a job. A file without a kept time comes before them. The files of a
+ * project stay together, because a worker restarts when the project changes.
  */
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const sizeOf = (path: string) =>
-      longest.test(path) || longestOfLong.test(path) ? Number.MAX_SAFE_INTEGER : codeOf(path).length
-    const sized = files.map(file => ({ file, project: file.project.name, size: sizeOf(file.moduleId) }))
-    return sized.sort((a, b) => a.project.localeCompare(b.project) || b.size - a.size).map(({ file }) => file)
+    const read = (job: string) =>
+      JSON.parse(readFileSync(join(import.meta.dirname, `.ci/times/${job}.json`), 'utf8')) as {
+        seconds: Record<string, number>
+      }
+    const kept = { ...read('long').seconds, ...(this.ctx.config.mode in jobs && read('run').seconds) }
+    const secondsOf = ({ moduleId }: TestSpecification) =>
+      kept[relative(import.meta.dirname, moduleId)] ?? Number.MAX_SAFE_INTEGER
+    return files.toSorted((a, b) => a.project.name.localeCompare(b.project.name) || secondsOf(b) - secondsOf(a))
   }
 }
 
 export default defineConfig(({ mode }) => {
-  const exclude = [...defaultExclude, ...leftOutIn(mode)]
   const isLarge = ['properties', 'long', 'large', 'drawn'].includes(mode)
   // A time limit only ends a test that hangs. Beside other workers on a slow machine, a slow test can take ten times as long as alone.
   // The large budget has many more cases (test/property-budget.ts).
   const timeouts = (quickMs: number) => {
     const ms = ['quick', 'fast'].includes(mode) ? quickMs : 600_000
-    return { testTimeout: isLarge ? 10 * ms : ms, hookTimeout: ms }
+    return { testTimeout: ms * (mode === 'drawn' ? 2 : isLarge ? 10 : 1), hookTimeout: ms }
   }
   const shared = {
-    exclude,
+    exclude: [...defaultExclude, ...leftOutIn(mode)],
     setupFiles: ['test/set-up-file.ts'],
     // The default of one second is too short for a busy machine.
     expect: { poll: { timeout: 20_000 } },
@@ -132,13 +127,13 @@ export default defineConfig(({ mode }) => {
       include: [unit],
       ...(inMainJob || { sequence: { groupOrder: 2 }, maxWorkers: availableParallelism() }),
       // Many tests create short-lived objects very fast. These options of V8 save about a tenth of their processor time.
-      execArgv: ['--single-threaded-gc', '--min-semi-space-size=32']
+      // The quick tests end before the optimizing compiler pays off, which saves another tenth.
+      execArgv: ['--single-threaded-gc', '--min-semi-space-size=32', ...(mode === 'quick' ? ['--no-turbofan'] : [])]
     },
     {
       ...timeouts(300_000),
       name: 'e2e',
       include: [endToEnd],
-      exclude: [...exclude, ...alone],
       // Test networks create their keys and upgrades without starting a process for each command.
       env: { ...shared.env, INSTAR_SET_UP_IN_PROCESS: '1' },
       // These tests mostly wait for their peers, and each has a folder and ports of its own, so several files run at the same time.
@@ -146,9 +141,7 @@ export default defineConfig(({ mode }) => {
         sequence: { groupOrder: 3 },
         maxWorkers: Math.min(mode === 'drawn' ? 5 : 3, Math.floor(2.5 * availableParallelism()))
       })
-    },
-    // These come first, so that the static checks of `.ci/run` get the processor time that they leave.
-    { ...timeouts(300_000), name: 'alone', include: alone, fileParallelism: false, sequence: { groupOrder: 1 } }
+    }
   ]
   if (mode === 'fast') return { test: { ...shared, ...projects[0], include: [fast], alias: sourceAliases() } }
   // The jobs build first. Other runs see an edit of a test's own package without a build, and coverage is measured in the sources.

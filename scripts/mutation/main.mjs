@@ -65,7 +65,7 @@ process.exitCode = spawnSync(process.execPath, args, { env, stdio: 'inherit' }).
 function toTestPattern(file) {
   if (targets.builders.includes(file)) return file.replace(/\/src\/(.*)\.ts$/, '/test/$1.test.ts')
   if (targets.supervisor.includes(file)) return 'packages/program/test/supervisor/*.test.ts'
-  return file.replace(/\/src\/.*/, '/test/**/!(*.slow|*.long).test.ts')
+  return file.replace(/\/src\/.*/, '/test/**/!(*.slow|*.long|*.weekly).test.ts')
 }
 
 /** Installs Stryker if its lockfile has changed, and returns its program. Its 200 packages would slow down every `npm ci`. */
