@@ -1,12 +1,11 @@
-// A class, a program and an image that any release of Instar can run, and callers that check each of their responses.
+// A program and a compose file that any release of Instar can run, and callers that check each of their responses.
 
 import { randomUUID } from 'node:crypto'
-import { readFileSync } from 'node:fs'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { expect, onTestFinished, vi } from 'vitest'
-import { createBusyboxLayer, createNodeLayer, writeImage } from '../fixtures/images.js'
+import { createBusyboxLayer, writeImage } from '../fixtures/images.js'
 import type { Installation } from './installation.js'
 import { atOnce, createNotes, notesFolder } from './notes.js'
 
@@ -25,52 +24,12 @@ interface Service {
   countIn(answer: unknown): unknown
 }
 
-export const tallyClass: Service = {
-  create: (by, peer, options) => by.create(peer, undefined, options),
-  patch: (by, peer, version, ...words) => by.release(peer, version, undefined, 'eager', ...words),
-  write: () => ['/add', [1]],
-  countIn: answer => answer
-}
-
 export const notesProgram: Service = {
   create: (by, peer, options) => createNotes(by, peer).then(() => by.start(peer, undefined, options)),
   patch: async (by, peer, version, ...words) =>
     by.sign(peer, 'release', await notesFolder(by, version), ...atOnce, '--no-wait', ...words),
   write: () => ['/notes', { text: 'milk' }],
   countIn: answer => (answer as { id: number }).id
-}
-
-/** The notes program, with the same migration step in each patch. The step creates the folder `migrated` in the data, so a second run would fail. */
-export const notesWithStep: Service = {
-  ...notesProgram,
-  async patch(by, peer, version, ...words) {
-    const steps = join(by.home, await notesFolder(by, version), 'steps')
-    await mkdir(steps)
-    await writeFile(join(steps, '1-mark'), '#!/bin/sh\nmkdir "$INSTAR_DATA/migrated"', { mode: 0o755 })
-    return by.sign(peer, 'release', join(steps, '..'), '--migrations', 'steps', ...atOnce, '--no-wait', ...words)
-  }
-}
-
-export const notesImage: Service = {
-  ...notesProgram,
-  async create(by, peer, options) {
-    const program = ['--program', await writeNotesImage(by, 1), '--ready', '/healthz']
-    await by.run(peer, 'network', 'create', ...program, '--keys', 'keys', '--no-passphrase')
-    await by.start(peer, undefined, options)
-  },
-  patch: async (by, peer, version, ...words) =>
-    by.sign(peer, 'release', await writeNotesImage(by, version), ...atOnce, '--no-wait', ...words)
-}
-
-async function writeNotesImage(by: Installation, version: number): Promise<string> {
-  const folder = join(by.home, await notesFolder(by, version))
-  const code = readFileSync(join(folder, 'notes.mjs'), 'utf8').replace('127.0.0.1', '0.0.0.0')
-  const Cmd = ['/bin/node', '/notes.mjs', '/data/notes.db', '8080']
-  await writeImage(`${folder}.tar`, {
-    layers: [createBusyboxLayer(), createNodeLayer(), { 'notes.mjs': code }],
-    config: { Cmd, ExposedPorts: { '8080/tcp': {} }, Volumes: { '/data': {} } }
-  })
-  return `${folder}.tar`
 }
 
 /** Two services of a compose file. `web` passes each write to `store`, which appends a line to a file in its volume. */

@@ -100,29 +100,28 @@ const leanArchiveExcludes = [
 let packed: Promise<string> | undefined
 
 /** Packs this repository. The file `open.tgz` lacks the two end blocks of a tar archive, so that appended entries can replace earlier ones. */
-async function pack(isWhole: boolean, node: string): Promise<string> {
+async function pack(node: string): Promise<string> {
   const folder = await mkdtemp(join(tmpdir(), 'instar-archives-'))
   afterFile(() => {
     packed = undefined
     return rm(folder, { recursive: true, force: true })
   })
-  const options = ['--blocking-factor=1', ...(isWhole ? [] : leanArchiveExcludes.map(each => `--exclude=${each}`))]
+  const options = ['--blocking-factor=1', ...leanArchiveExcludes.map(each => `--exclude=${each}`)]
   const script = `import { packServer } from ${JSON.stringify(join(clone, 'scripts/pack-server.mjs'))}
     const whole = fs.readFileSync(packServer(process.cwd(), ${JSON.stringify(options)}))
     fs.writeFileSync('open.tgz', zlib.gzipSync(whole.subarray(0, -1024), { level: 0 }))`
   await run(process.execPath, ['--input-type=module', '--eval', script], { cwd: folder })
-  if (isWhole) return folder
   await mkdir(join(folder, 'instar', bundledNodePath, '..'), { recursive: true })
   await writeFile(join(folder, 'instar', bundledNodePath), `#!/bin/sh\nexec '${node}' "$@"\n`, { mode: 0o755 })
   return folder
 }
 
 /**
- * Builds an archive of this repository under the later version number `release`, and returns its path. Only the first call in a test file
- * can set `isWhole` (include all files) and `node` (which Node to start).
+ * Builds a lean archive of this repository under the later version number `release`, and returns its path. Only the first call in a test file
+ * can set `node`, the Node to start.
  */
-export async function buildUpdateArchive(release: string, isWhole = false, node = process.execPath): Promise<string> {
-  const folder = await (packed ??= pack(isWhole, node))
+export async function buildUpdateArchive(release: string, node = process.execPath): Promise<string> {
+  const folder = await (packed ??= pack(node))
   const edits: Record<string, (text: string) => string> = {
     'package.json': text => text.replace(`"version": "${instarVersion}"`, `"version": "${release}"`),
     'bin/instar.js': text => text.replace('\n', () => `\n{${prelude.replace('RELEASE', `'${release}'`)}}\n`),

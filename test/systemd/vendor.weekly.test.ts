@@ -252,7 +252,7 @@ async function updateInstar(servers: Servers): Promise<void> {
   second.upload(join(clone, 'packages/cli/test/launcher-0.2.0.sh'))
   await second.sh('cd /opt/instar/packages/cli/bin; sudo cp ~/launcher-0.2.0.sh launcher.sh')
   const release = laterRelease(0, 1)
-  vendor.upload(await buildUpdateArchive(release, false, `/opt/instar/${bundledNodePath}`), 'update.tgz')
+  vendor.upload(await buildUpdateArchive(release, `/opt/instar/${bundledNodePath}`), 'update.tgz')
   await sign(servers, 'sudo instar release --instar update.tgz --stable 1s --no-wait')
   const { newest } = await statusOf(vendor)
   await expect.poll(() => second.sh(`sudo instar peer approve ${newest}`), patience).toBeDefined()

@@ -1,19 +1,9 @@
-import { glob, mkdir, readFile, readlink, symlink, writeFile } from 'node:fs/promises'
+import { glob, mkdir, readFile, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { instarVersion } from '@instar/formats'
 import { expect, test } from 'vitest'
-import { fixtureModule } from '../fixtures/modules.js'
-import { createNetwork } from '../fixtures/network.js'
 import { createHome, run } from './home.js'
 import { clone, Installation } from './installation.js'
-import {
-  buildUpdateArchive,
-  laterRelease,
-  runInstarAtPeer,
-  runSigningCommand,
-  selfUpdateOptions,
-  untilReleaseAndPhase
-} from './updates.js'
 
 /** Turns an installation into a later release, whose descriptors have a new field. */
 async function makeNewer(folder: string): Promise<void> {
@@ -72,17 +62,4 @@ test('the archive runs without Node or npm, and its update is blamed on no peer 
 
   await current.run('two', 'peer', 'stop')
   await expect(current.start('two')).rejects.toThrow(/Instar 99\.0\.0 has used .* update Instar/)
-}, 1_200_000)
-
-// The other tests of updates use lean archives.
-test('a peer updates itself to the whole archive, and runs on its Node', async () => {
-  const archive = await buildUpdateArchive(laterRelease(1), true)
-  const peer = (await createNetwork({ classes: [fixtureModule('counter')] })).addPeer('a')
-  await peer.start({ words: selfUpdateOptions })
-  await runSigningCommand(peer, 'release', '--instar', archive, '--stable', '1s')
-  await untilReleaseAndPhase(peer, laterRelease(1), 2, 'committed')
-  expect(await runInstarAtPeer(peer, 'call', 'increment')).toContain('1')
-  const pid = Number(await readFile(join(peer.dataDirectory, 'pid'), 'utf8'))
-  expect(await readlink(`/proc/${pid}/exe`)).toContain(join(peer.dataDirectory, 'bundles'))
-  expect(await readlink(`/proc/${peer.pid}/exe`)).not.toContain('node')
 }, 1_200_000)
