@@ -1,23 +1,22 @@
 import { isStatePreservingVersion, type TestVersions } from '@instar/simulator-runtime/internal'
 import { describe, expect, it } from 'vitest'
-import { createSeededRandom, seed as runSeed } from '../draw.js'
+import { seed as runSeed } from '../draw.js'
 import { releaseHistoryCount } from '../../packages/check/src/release/check-release.js'
 import type { ReleaseTerms } from '../../packages/check/src/release/release-checker.js'
 import { judgeRelease } from '../../packages/check/test/release/verdict.js'
-import { historyCounts, upgrades } from './all-correct.js'
+import { listSearches, upgrades } from './all-correct.js'
 
-describe(`with 20 seeds (INSTAR_SEED=${runSeed}), the check of a release lets each step pass in`, () => {
+describe(`with INSTAR_SEED=${runSeed}, the check of a release lets each step pass in`, () => {
   it.each(upgrades)('%s', async (name, upgrade) => {
-    const random = createSeededRandom(`release ${name}`)
     // These lists hold definitions, and no paths of modules.
     const versions = upgrade.versions as TestVersions
     const specifications = (upgrade.specifications ?? []) as NonNullable<Parameters<typeof judgeRelease>[3]>
     const steps = versions.slice(1).map((next, i) => [versions[i]!, next] as const)
-    for (const [running, released] of steps) {
+    for (const [i, [running, released]] of steps.entries()) {
       const names = new Set([running, released].map(each => (each.instar === 'class' ? each : each.to).contract))
       const calls = specifications.filter(each => each?.instar === 'calls' && names.has(each.contract))
-      for (const count of historyCounts) {
-        const search = { seed: Math.floor(random() * 2 ** 31), histories: Math.min(count, releaseHistoryCount) }
+      for (const { seed, histories } of listSearches(`release ${i} of ${name}`)) {
+        const search = { seed, histories: Math.min(histories, releaseHistoryCount) }
         const { fault } = await judgeRelease(running, released, toTerms(released), calls, search)
         expect(fault, JSON.stringify(search)).toBeUndefined()
       }

@@ -1,15 +1,28 @@
 import { describe, expect, it } from 'vitest'
-import { createSeededRandom, seed as runSeed } from '../draw.js'
-import { checkUpgrade, describeReport } from '../../packages/check/src/index.js'
-import { historyCounts, upgrades } from './all-correct.js'
+import { describeReport } from '../../packages/check/src/index.js'
+import { correctHandwritten } from '../../packages/check/test/handwritten/upgrades.js'
+import { checkWithoutTimeLimit } from '../../packages/check/test/time-limits.js'
+import { seed as runSeed } from '../draw.js'
+import { propertyRuns } from '../property-budget.js'
+import { listSearches, upgrades } from './all-correct.js'
 
-describe(`with 20 seeds (INSTAR_SEED=${runSeed}), the check passes`, () => {
+describe(`with INSTAR_SEED=${runSeed}, the check passes`, () => {
   it.each(upgrades)('%s', async (name, upgrade) => {
-    const random = createSeededRandom(`check ${name}`)
-    for (const histories of historyCounts) {
-      const seed = Math.floor(random() * 2 ** 31)
-      const report = await checkUpgrade({ ...upgrade, seed, budget: { histories, timeMs: Infinity } })
+    for (const { seed, histories } of listSearches(`check ${name}`)) {
+      const report = await checkWithoutTimeLimit({ ...upgrade, seed, budget: { histories } })
       expect(report.failure ?? report.unrepeated, describeReport(report)).toBeUndefined()
     }
+  })
+})
+
+// These classes are so small that each run can afford the later kinds of history, such as those with several callers.
+describe('in its later histories too, the check passes', () => {
+  it.each(Object.entries(correctHandwritten))('%s', async (_, { versions, specifications = [] }) => {
+    const report = await checkWithoutTimeLimit({
+      versions,
+      specifications,
+      budget: { histories: propertyRuns(10, 50) }
+    })
+    expect(report.passed, describeReport(report)).toBe(true)
   })
 })

@@ -2,6 +2,7 @@
 
 import { expect, test } from 'vitest'
 import { AuthorWorkspace } from '../fixtures/releases.js'
+import { budget } from '../property-budget.js'
 
 const imports = `
 import { change, defineClass, defineContract, defineProgram, defineUpgrade, Disallowed, translate } from '@instar/simulator-runtime'
@@ -22,15 +23,25 @@ async function check(upgrade: string): Promise<string> {
     'v1.js': `${imports} from`,
     'v2.js': imports + upgrade
   })
-  const { code, out, err } = await author.run('upgrade check v1.js v2.js --seed 1 --histories 100')
+  const { code, out, err } = await author.run('upgrade check v1.js v2.js --seed 1 --histories 100 --budget 1h')
   return `exit ${code}: ${out}${err}`
 }
 
-test.for([
+const cases = [
   [
     'drops a removed field from old messages, as from stored data',
     'defineUpgrade({ from, to, changes: [change(Old, New, renaming)] })',
     /^exit 0: posts: version 2 reads (\d+) of \1 old messages/
+  ],
+  [
+    'finds an old message that a converter loses',
+    `defineUpgrade({ from, to, changes: [change(Old, New, { removed: renaming.removed, up: ({ text }) => ({ body: text.trim() }), down: ({ body }) => ({ text: body }) })] })`,
+    /^exit 4: Failed: the new version cannot read the old message .* cannot keep the value of message\.text/s
+  ],
+  [
+    'finds a codec that forgets a field',
+    `defineUpgrade({ from, changes: [], to: program(topic('posts', Old.extend({ tag: z.string().optional() }), { ...json, encode: ({ tag, ...post }) => json.encode(post) })) })`,
+    /^exit 4: Failed: the new codec of posts loses the value of message\.tag/s
   ],
   [
     'accepts hand-written translators that refuse some messages',
@@ -40,19 +51,9 @@ test.for([
     /^exit 0: posts: version 2 reads (\d+) of (?!\1 )/
   ],
   [
-    'finds an old message that a converter loses',
-    `defineUpgrade({ from, to, changes: [change(Old, New, { removed: renaming.removed, up: ({ text }) => ({ body: text.trim() }), down: ({ body }) => ({ text: body }) })] })`,
-    /^exit 4: Failed: the new version cannot read the old message .* cannot keep the value of message\.text/s
-  ],
-  [
     'finds a converter that throws',
     `defineUpgrade({ from, to, changes: [change(Old, New, renaming)], future: { posts: ([post], ctx) => ctx.delegate.posts({ text: post.text.trim() }) } })`,
     /^exit 4: Failed: the old version cannot read the new message .* converter has failed/s
-  ],
-  [
-    'finds a codec that forgets a field',
-    `defineUpgrade({ from, changes: [], to: program(topic('posts', Old.extend({ tag: z.string().optional() }), { ...json, encode: ({ tag, ...post }) => json.encode(post) })) })`,
-    /^exit 4: Failed: the new codec of posts loses the value of message\.tag/s
   ],
   [
     'refuses another name for a topic',
@@ -69,6 +70,9 @@ test.for([
     `defineClass(from.contract, class { posts() {} })`,
     /^exit 1.*a class has no libp2p node for the topic posts/s
   ]
-] as const)('%s', async ([, upgrade, expected]) => {
+] as const
+
+// The main job runs the first three cases, which are about lost data.
+test.for(cases.slice(0, budget(3, Infinity)))('%s', async ([, upgrade, expected]) => {
   expect(await check(upgrade)).toMatch(expected)
 })

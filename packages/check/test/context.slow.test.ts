@@ -2,7 +2,8 @@ import { randomBytes } from 'node:crypto'
 import { command, defineClass, defineContract, Failed, query, type ObjectContext } from '@instar/simulator-runtime'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { assertPassed, checkUpgrade, describeReport } from '../src/index.js'
+import { assertPassed, describeReport } from '../src/index.js'
+import { checkWithoutTimeLimit } from './time-limits.js'
 
 const board = defineContract('Board', {
   put: command(z.tuple([z.string()]), z.void()),
@@ -31,7 +32,7 @@ class Board {
 }
 
 const check = (old: typeof Board, patch: typeof Board, histories = 13) =>
-  checkUpgrade({ versions: [defineClass(board, old), defineClass(board, patch)], seed: 1, budget: { histories } })
+  checkWithoutTimeLimit({ versions: [defineClass(board, old), defineClass(board, patch)], budget: { histories } })
 
 describe('a check without a network', () => {
   it('passes code that queues more calls for the second member than an outbox holds', async () => {

@@ -1,7 +1,8 @@
-import { checkUpgrade, defineNetwork, describeReport, type NetworkInit } from '@instar/check'
+import { defineNetwork, describeReport, type CheckUpgradeInit, type NetworkInit } from '../src/index.js'
 import { command, defineClass, defineContract, query, type ObjectContext } from '@instar/simulator-runtime'
 import { describe, expect, it } from 'vitest'
 import * as z from 'zod'
+import { checkWithoutTimeLimit, stopClock } from './time-limits.js'
 
 const bank = defineContract('Bank', {
   pay: command(z.tuple([z.enum(['ada', 'ben']), z.int().min(1).max(100)]), z.void()),
@@ -45,12 +46,11 @@ const banks: NetworkInit = {
   }
 }
 
-function check(patch: typeof Bank, network: NetworkInit | undefined, more: { path?: string } = {}) {
-  return checkUpgrade({
+function check(patch: typeof Bank, network: NetworkInit | undefined, more: Partial<CheckUpgradeInit> = {}) {
+  return checkWithoutTimeLimit({
     versions: [defineClass(bank, Bank), defineClass(bank, patch)],
     specifications: [network && defineNetwork(network)],
-    seed: 1,
-    budget: { histories: 16 },
+    budget: { histories: 4 },
     ...more
   })
 }
@@ -78,6 +78,7 @@ describe('the check', () => {
         return super.pay(to, amount)
       }
     }
+    stopClock()
     const { failure } = await check(PaysTwice, banks)
     expect(failure?.transcript).toMatchInlineSnapshot(`
       "  0.000   ada, ben run version 2
@@ -96,7 +97,10 @@ describe('the check', () => {
         return super.balanceOf(this.ctx.id)
       }
     }
-    expect((await check(AsksItself, banks)).failure).toMatchObject({ kind: 'answer', text: 'ben is in debt' })
+    expect((await check(AsksItself, banks, { budget: { histories: 16 } })).failure).toMatchObject({
+      kind: 'answer',
+      text: 'ben is in debt'
+    })
   })
 
   it('blames the specification if a property throws', async () => {

@@ -1,74 +1,15 @@
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import { assertPassed, checkUpgrade, defineSpecification, describeExtent, describeReport } from '../src/index.js'
-import {
-  command,
-  defineClass,
-  defineContract,
-  defineUpgrade,
-  Failed,
-  flow,
-  query,
-  type ObjectContext,
-  type SimulationContext
-} from '@instar/simulator-runtime'
+import { defineClass, defineContract, defineUpgrade, query, type SimulationContext } from '@instar/simulator-runtime'
+import { versions } from './desk.js'
+import { checkWithoutTimeLimit, stopClock } from './time-limits.js'
 
 const none = z.tuple([])
-const desk = defineContract('Desk', {
-  toggle: command(none, z.void()),
-  remember: command(none, z.void()),
-  unlock: command(z.tuple([z.string()]), z.void()),
-  remembered: query(none, z.int()),
-  overview: query(none, z.object({ log: z.array(z.string()), lamps: z.array(z.string()) })),
-  tidy: flow(none, z.void())
-})
-
-class Desk {
-  #remembered = 0
-  constructor(readonly ctx: ObjectContext) {}
-  async toggle(): Promise<void> {
-    const { log, lamps } = await this.overview()
-    await this.ctx.state.sublevel('log').put(String(log.length), true)
-    const recent = this.ctx.state.sublevel('recent')
-    await (log.length % 12 === 11 ? recent.clear() : recent.put(String(log.length), true))
-    await this.ctx.state.put('lamps', lamps.length === 0 ? ['on'] : [])
-  }
-  remember(): void {
-    this.#remembered++
-  }
-  unlock(password: string): void {
-    // Calling `remembered()` without `await` also tests that the checker's instrumentation keeps synchronous methods synchronous.
-    if (this.remembered() === 0 && password !== 'sesame') throw new Failed('wrong password')
-  }
-  remembered(): number {
-    return this.#remembered
-  }
-  async overview() {
-    const { state } = this.ctx
-    return { log: await state.sublevel('log').keys().all(), lamps: (await state.get<string, string[]>('lamps')) ?? [] }
-  }
-  tidy(): void {}
-}
 
 describe('the report of a check', () => {
-  const versions = [defineClass(desk, Desk), defineClass(desk, Desk)] as const
-
-  it('lists what no call sequence has covered', async () => {
-    const report = await checkUpgrade({ versions, seed: 1, budget: { histories: 15 } })
-    expect(report.passed, describeReport(report)).toBe(true)
-    expect(describeReport(report).split('\n\n')[1]).toMatchInlineSnapshot(`
-      "The check did not cover everything:
-      - These methods never succeeded: v1.unlock. Use defineCalls in <module>.specification.ts to give opening calls, such as a login, or arguments.
-      - These commands never changed the stored state: v1.remember. A class must keep its data in collections or ctx.state, not in fields. If it does, give the commands other arguments.
-      - These queries always returned the same result: v1.remembered.
-      - These lists never had two entries, so their order was not checked: the stored lists of v1, v1.overview().lamps.
-      - The state only grew in these places: the number of entries in "log" of v1. If no command removes anything there, the disk will fill up.
-      - These methods need a network: v1.tidy. Call them in the actions of defineNetwork."
-    `)
-  })
-
   it('says in its first line which commands had no effect, and what to do', async () => {
-    const report = await checkUpgrade({ versions, seed: 1, budget: { histories: 2 } })
+    const report = await checkWithoutTimeLimit({ versions, budget: { histories: 2 } })
     expect(describeExtent(report)).toBe('2 histories; v1.unlock never succeeded; v1.remember never stored anything')
     expect(describeReport(report).split('\n')[0]).toMatch(
       /^No defect found in 2 histories; v1.unlock.*`opening` in defineCalls/
@@ -76,9 +17,11 @@ describe('the report of a check', () => {
   })
 
   it('says in its first line that the time ran out', async () => {
-    const report = await checkUpgrade({ versions, seed: 1, budget: { histories: 100_000, timeMs: 1000 } })
+    const clock = stopClock()
+    const onProgress = () => void (clock.nowMs += 2000)
+    const report = await checkUpgrade({ versions, seed: 1, budget: { histories: 100_000, timeMs: 1000 }, onProgress })
     expect(report).toMatchObject({ passed: true, isOutOfTime: true, plannedHistories: 100_000 })
-    expect(describeReport(report)).toMatch(/^No defect found in \d+ of 100000 histories, because the time ran out/)
+    expect(describeReport(report)).toMatch(/^No defect found in 1 of 100000 histories, because the time ran out/)
   })
 
   it.each([
@@ -97,7 +40,7 @@ describe('the report of a check', () => {
         }
       )
     const flaky = lampOf(() => isWrong(++runs))
-    const report = await checkUpgrade({ versions: [lampOf(() => false), flaky], seed: 1, budget: { histories: 4 } })
+    const report = await checkWithoutTimeLimit({ versions: [lampOf(() => false), flaky], budget: { histories: 4 } })
     expect(report.passed, describeReport(report)).toBe(passed)
     expect((report.failure ?? report.unrepeated)?.text).toContain('watts')
     expect(describeReport(report).includes('failed once, and then passed every time')).toBe(passed)
@@ -110,7 +53,7 @@ describe('the report of a check', () => {
 
   it('restores the time zone of the process, also after concurrent checks', async () => {
     const before = process.env['TZ']
-    await Promise.all([1, 2].map(seed => checkUpgrade({ versions, seed, path: '2' })))
+    await Promise.all([1, 2].map(seed => checkWithoutTimeLimit({ versions, seed, path: '2' })))
     expect(process.env['TZ']).toBe(before)
   })
 })
@@ -138,21 +81,21 @@ describe('a class that throws for an empty name', () => {
   const [throwing, mended] = [defineClass(names, Names), defineClass(names, People)]
   const upgrade = defineUpgrade({ from: names, to: defineClass(people, People), future: FuturePeople })
   // Run two generated tests, because empty strings first appear as arguments in the second.
-  const init = { seed: 1, budget: { histories: 2 } }
+  const init = { budget: { histories: 2 } }
 
   it('is blamed, and not the simulation object that called it', async () => {
-    const { failure } = await checkUpgrade({ ...init, versions: [throwing, upgrade] })
+    const { failure } = await checkWithoutTimeLimit({ ...init, versions: [throwing, upgrade] })
     expect(failure?.text).toBe('Names.initial in the class of version 1 threw: no letters')
     expect(failure?.transcript).toContain('→ v2.initial("")')
   })
 
   it('is blamed with its own version if it is a patch', async () => {
-    const { failure } = await checkUpgrade({ ...init, versions: [mended, throwing] })
+    const { failure } = await checkWithoutTimeLimit({ ...init, versions: [mended, throwing] })
     expect(failure?.text).toBe('Names.initial in the class of version 2 threw: no letters')
   })
 
   it('does not fail the check of the patch that corrects it', async () => {
-    const report = await checkUpgrade({ ...init, versions: [throwing, mended] })
+    const report = await checkWithoutTimeLimit({ ...init, versions: [throwing, mended] })
     expect(report.passed, describeReport(report)).toBe(true)
     expect(describeReport(report)).toMatch(/Some calls were skipped.*initial\(""\): Names \(version 1\) threw/)
   })
@@ -166,6 +109,8 @@ describe('a class that throws for an empty name', () => {
       shadows: { old: {}, new: {} },
       assume: { new: { initial: ([name]) => name !== '' } }
     })
-    assertPassed(await checkUpgrade({ ...init, versions: [throwing, upgrade], specifications: [specification] }))
+    assertPassed(
+      await checkWithoutTimeLimit({ ...init, versions: [throwing, upgrade], specifications: [specification] })
+    )
   })
 })

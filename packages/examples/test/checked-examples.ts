@@ -1,4 +1,5 @@
 import type { CheckUpgradeInit } from '@instar/check'
+import type { SimulationDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 import fileAccessSpecification from '../src/file-access/v2.specification.js'
 import {
   colorSetV2,
@@ -85,4 +86,36 @@ export const examples: Readonly<Record<string, Checked>> = {
   'the chat with a migration': { versions: [rooms, largeRooms] },
   'the chat with threads': { versions: [rooms, threads], specifications: [threadsSpecification] },
   'the counter': { versions: [counter, counterWithHistory], specifications: [counterSpecification] }
+}
+
+/** Returns a broken upgrade, in which one shadow method does nothing. */
+function without(upgrade: UpgradeDefinition, side: 'past' | 'future', shadow: string): UpgradeDefinition {
+  const simulation = upgrade[side] as SimulationDefinition
+  const implementation = class extends (simulation.implementation as new (ctx: object) => object) {}
+  Object.defineProperty(implementation.prototype, shadow, { value: () => [] })
+  return { ...upgrade, [side]: { ...simulation, implementation: implementation as never } }
+}
+
+/** Mistakes in the key-value store. `transcript` matches the report, and the search with `seed` finds the mistake. */
+export const faultyExamples: Readonly<
+  Record<string, Checked & { readonly transcript: RegExp; readonly seed: number }>
+> = {
+  'version 2 misses a write of version 1': {
+    versions: [keyValueV1, without(keyValueV2, 'future', '$put')],
+    specifications: [keyValueV2Specification],
+    transcript: /v1\.put/,
+    seed: 4
+  },
+  'expired values are swept at one version only': {
+    versions: [keyValueV2.to, without(keyValueV3, 'past', '$sweep')],
+    specifications: [keyValueV3Specification],
+    transcript: /sweep/,
+    seed: 4
+  },
+  'a conflict is resolved at one version only': {
+    versions: [keyValueV3.to, without(keyValueV4, 'future', '$resolve')],
+    specifications: [keyValueV4Specification],
+    transcript: /resolve/,
+    seed: 4
+  }
 }

@@ -26,7 +26,7 @@ async function check(folder: string, seed: number, budget: CheckBudget = {}): Pr
   })
 }
 
-describe('upgrade check', { timeout: 600_000 }, () => {
+describe('upgrade check', () => {
   const seeds = Array.from({ length: 20 }, (_, i) => i + 1)
   it.each(sampleCases('seeds of the store', seeds))('passes the store with seed %i', async seed => {
     const report = await check(source, seed, { histories: 40 })
@@ -55,7 +55,7 @@ describe('upgrade check', { timeout: 600_000 }, () => {
       versions: [first, upgrade, thinCopies],
       specifications,
       seed: 1,
-      budget: { histories: 16 }
+      budget: { histories: 16, timeMs: Infinity }
     })
     expect(report.failure?.transcript, describeReport(report)).toMatch(/→ +\w+ calls \w+: v2\.merge\(.*InvalidInput/)
   })

@@ -56,7 +56,12 @@ describe('upgrade check finds in the split of a name that', () => {
   it.each(mistakes)('%s', async (_, wrong, message) => {
     const { up, down } = { ...right, ...wrong }
     const upgrade = defineUpgrade({ from: v3, to: v4, changes: [change(V3.Person, V4.Person, { up, down })] })
-    const report = await checkUpgrade({ versions: [v3, upgrade], specifications: [calls], seed: 1 })
+    const report = await checkUpgrade({
+      versions: [v3, upgrade],
+      specifications: [calls],
+      seed: 1,
+      budget: { timeMs: Infinity }
+    })
     expect(report.failure?.text, describeReport(report)).toMatch(message)
   })
 })

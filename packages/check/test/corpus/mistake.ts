@@ -23,6 +23,8 @@ export interface Mistake {
     | 'several callers'
     | 'a long history'
     | 'a large state'
+    | 'chance'
+    | 'a module variable'
   /** The expected report: its text must match `naming`, and its kind must be `kind`. List several kinds if any of them may be found first. */
   readonly found: { readonly kind: Kind | readonly Kind[]; readonly naming: RegExp }
   readonly wrong: UpgradeUnderTest

@@ -10,8 +10,8 @@ import {
 } from '@instar/simulator-runtime'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { checkUpgrade } from '../../src/index.js'
 import { judgeRelease } from '../release/verdict.js'
+import { checkWithoutTimeLimit } from '../time-limits.js'
 
 const name = z.enum(['ada', 'ben'])
 const methods = { join: command(z.tuple([name]), z.void()), has: query(z.tuple([name]), z.boolean()) }
@@ -59,7 +59,7 @@ describe('the `map` of a twin', () => {
   it('stops the release and fails the check if it ignores a sublevel or a prefix', async () => {
     const text = "the `map` of version 2 ignores the stored data 'fees', 'mail'"
     expect((await judgeRelease(club, twin(onlyMembers))).fault).toMatchObject({ text })
-    const { failure } = await checkUpgrade({ versions: [club, twin(onlyMembers)], seed: 1, budget: { histories: 8 } })
+    const { failure } = await checkWithoutTimeLimit({ versions: [club, twin(onlyMembers)], budget: { histories: 8 } })
     expect(failure).toMatchObject({ text })
   })
 

@@ -23,6 +23,7 @@ class Caches extends FutureColorSet {
 
 export default {
   planted: 'colours are cached in a module variable, which calls of version 1, withdrawals and restarts do not update',
+  needs: 'a module variable',
   found: { kind: 'sequence', naming: /v2\.getColor\(\d+\) = / },
   wrong: createShadowedSets({ future: Caches }),
   corrected: correctSets

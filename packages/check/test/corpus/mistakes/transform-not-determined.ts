@@ -3,6 +3,7 @@ import type { Mistake } from '../mistake.js'
 
 export default {
   planted: 'the transform chooses the colour of some elements at random',
+  needs: 'chance',
   found: { kind: ['transform', 'identity'], naming: /upgrade to 2|transform/ },
   wrong: withSpecification(
     shadowedUpgrade({

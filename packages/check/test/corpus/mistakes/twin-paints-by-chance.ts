@@ -13,6 +13,7 @@ class PaintsByChance extends FutureColors {
 
 export default {
   planted: 'a shadow uses its own random numbers, so its effect differs from the call that it returns',
+  needs: 'chance',
   found: { kind: ['shadow', 'determinism'], naming: /insertColor\(\d+, "green"\)|depends on something else/ },
   wrong: createTwinSets({ future: PaintsByChance }),
   corrected: correctTwinSets

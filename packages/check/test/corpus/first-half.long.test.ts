@@ -1,3 +1,0 @@
-import { describeMistakeDetection } from './table.js'
-
-describeMistakeDetection('first')
