@@ -1,9 +1,10 @@
 import { cp, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { checkUpgrade, describeReport, type CheckBudget, type CheckReport } from '@instar/check'
+import { checkUpgrade, describeReport } from '@instar/check'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { sampleCases } from '../../../test/draw.js'
+import { expectFinding, searchFailure, type PlantedMistake } from '../../check/test/replay/planted-mistake.js'
 import upgrade from '../src/store/causal-store.js'
 import specification from '../src/store/causal-store.specification.js'
 import first from '../src/store/store.js'
@@ -15,21 +16,15 @@ const mistakes = JSON.parse(await readFile(join(import.meta.dirname, 'store-mist
 >
 const source = join(import.meta.dirname, '../src/store')
 
-/** Checks without a time limit, so that the result does not depend on the machine. */
-async function check(folder: string, seed: number, budget: CheckBudget = {}): Promise<CheckReport> {
-  const load = async (name: string) => ((await import(join(folder, `${name}.ts`))) as { default: never }).default
-  return checkUpgrade({
-    versions: [await load('store'), await load('causal-store')],
-    specifications: [await load('causal-store.specification')],
-    seed,
-    budget: { ...budget, timeMs: Infinity }
-  })
-}
-
 describe('upgrade check', () => {
   const seeds = Array.from({ length: 20 }, (_, i) => i + 1)
   it.each(sampleCases('seeds of the store', seeds))('passes the store with seed %i', async seed => {
-    const report = await check(source, seed, { histories: 40 })
+    const report = await checkUpgrade({
+      versions: [first, upgrade],
+      specifications: [specification],
+      seed,
+      budget: { histories: 40, timeMs: Infinity }
+    })
     expect(report.passed, describeReport(report)).toBe(true)
   })
 
@@ -43,9 +38,13 @@ describe('upgrade check', () => {
       const text = await readFile(join(folder, file), 'utf8')
       expect(text).toContain(from)
       await writeFile(join(folder, file), text.replace(from, to))
-      const report = await check(folder, 1)
-      const kinds = ['answer', 'rest', 'shadow', 'type', 'specification']
-      expect(kinds, describeReport(report)).toContain(report.failure?.kind)
+      const load = async (name: string) => ((await import(join(folder, `${name}.ts`))) as { default: never }).default
+      const mistake: PlantedMistake = {
+        versions: [await load('store'), await load('causal-store')],
+        specifications: [await load('causal-store.specification')],
+        kind: ['answer', 'rest', 'shadow', 'type', 'specification']
+      }
+      expectFinding(await searchFailure(mistake), mistake)
     }
   )
 

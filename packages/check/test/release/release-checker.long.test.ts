@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest'
+import { propertyRuns } from '../../../../test/property-budget.js'
 import { releaseHistoryCount } from '../../src/release/check-release.js'
 import {
   changingReleases,
@@ -9,6 +10,8 @@ import {
 } from './releases.js'
 import { judgeRelease } from './verdict.js'
 
+const histories = propertyRuns(4, releaseHistoryCount)
+
 describe('in its generated histories, the check of a release', () => {
   it.for(stoppedReleases)('stops at %s for %s', async ([text, , running, released, terms]) => {
     const { fault } = await judgeRelease(running, released, terms)
@@ -17,15 +20,15 @@ describe('in its generated histories, the check of a release', () => {
   })
 
   it.for(changingReleases)('only shows %s', async ([, running, released, terms]) => {
-    expect(await judgeRelease(running, released, terms)).toEqual({
-      histories: releaseHistoryCount,
+    expect(await judgeRelease(running, released, terms, [], { histories })).toEqual({
+      histories,
       change: expect.stringMatching(/^(get|put|build)\(.* returns .* instead of /) as string
     })
   })
 
   it.for(passingReleases)('passes %s', async ([, running, released, terms]) => {
-    const { histories, fault } = await judgeRelease(running, released, terms)
-    expect({ histories, fault }).toEqual({ histories: releaseHistoryCount, fault: undefined })
+    const verdict = await judgeRelease(running, released, terms, [], { histories })
+    expect([verdict.histories, verdict.fault]).toEqual([histories, undefined])
   })
 
   it('takes no new record for an overwritten one, even if a counter has the hidden value', async () => {

@@ -60,7 +60,13 @@ export async function searchFailure(mistake: PlantedMistake): Promise<CheckFailu
   const checker = createChecker(mistake, seed)
   const list = (kind: GeneratedTest['kind'], length: number) =>
     Array.from({ length }, (_, number) => ({ kind, number }))
-  for (const unit of [...list('rehearsal', Math.min(80, 2 * histories)), ...list('history', histories)]) {
+  const hasNetwork = prepare(mistake).network !== undefined
+  const real = list('history', histories).map(({ number }): GeneratedTest =>
+    hasNetwork && number % 4 !== 0
+      ? { kind: 'network', number }
+      : { kind: 'history', number: hasNetwork ? number / 4 : number }
+  )
+  for (const unit of [...list('rehearsal', Math.min(80, 2 * histories) / (hasNetwork ? 4 : 1)), ...real]) {
     const { failure } = await checker.examine(unit)
     if (failure !== undefined) return failure
   }
