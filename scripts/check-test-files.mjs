@@ -26,7 +26,8 @@ for (const file of present) {
     problems.push(`${file}: no job runs it; move it to packages/<name>/test/ or test/<topic>/`)
 }
 
-const switches = /\.(runIf|skipIf)\(|\b(it|test|describe)\.(skip|only|todo)\b|\bskip\(|\bskip: |INSTAR_BUDGET/
+const switches =
+  /\.(runIf|skipIf)\(|\b(it|test|describe)\.(skip|only|todo)\b|(?<!deadlines\.)\bskip\(|\bskip: |INSTAR_BUDGET/
 for (const file of find(['packages/*/test/**/*.ts', 'test/*/**/*.ts'])) {
   if (file === 'test/fixtures/needs.ts') continue
   const line = readFileSync(join(root, file), 'utf8')

@@ -14,7 +14,9 @@ test.for([0, 5, 20_828])('the seven seeds from %i run each file once', first => 
 })
 
 test('all turns take about the same time', () => {
-  const totals = listWeek([...seconds.keys()], 0).map(files => files.reduce((sum, file) => sum + seconds.get(file)!, 0))
+  const totals = listWeek([...seconds.keys()], 0).map(files =>
+    files.reduce((sum: number, file) => sum + seconds.get(file)!, 0)
+  )
   expect(Math.max(...totals) / Math.min(...totals)).toBeLessThan(1.02)
 })
 

@@ -11,10 +11,10 @@ import {
 import type { CheckedCall } from '../../src/reference/calls.js'
 
 /** A call such as `['v1.save', 'a', { text: '' }]`. A value that JSON lacks has a tag, such as `{ $bigint: '1' }`. */
-export type WrittenCall = readonly [versionAndMethod: string, ...args: unknown[]]
+type WrittenCall = readonly [versionAndMethod: string, ...args: unknown[]]
 
 /** A call with its circumstances. By default, the calls are one second apart, and each has another seed. */
-export interface DetailedCall {
+interface DetailedCall {
   readonly call: WrittenCall
   readonly at?: string | undefined
   readonly seed?: number | undefined
