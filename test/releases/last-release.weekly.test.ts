@@ -33,10 +33,12 @@ describe('a peer of the last release loses no write in a halted and a committed 
     const checkWrites = keepWriting(notesProgram, network.ports)
     const readSteps = () => readFile(join(home, a, 'state/data/ran'), 'utf8')
 
-    await releaseSteps(last, 2, '1-a', '2-b')
+    await releaseSteps(last, 2, ['1-a', '2-b'])
     await network.allReach(2, 'committed', lastRelease)
     await network.haltUpdate(3, checkWrites, async () => {
-      await expect(notesProgram.patch(novel, a, 9, ...unknownFieldOptions.version)).rejects.toThrow('still on trial')
+      await expect(releaseSteps(novel, 9, ['1-a', '2-b'], ...unknownFieldOptions.version)).rejects.toThrow(
+        'still on trial'
+      )
       await last.run(a, 'peer', 'stop')
       await expect(last.start(a, undefined, unknownFieldOptions.setting)).rejects.toThrow('may still return')
       await last.start(a)
@@ -44,9 +46,9 @@ describe('a peer of the last release loses no write in a halted and a committed 
     await network.commitUpdate(4, checkWrites)
     expect(await readSteps()).toBe('1-a\n2-b\n')
 
-    await releaseSteps(last, 5, '1-a', '2-b', '3-c')
+    await releaseSteps(last, 5, ['1-a', '2-b', '3-c'])
     await network.allReach(5, 'committed', instarVersion)
-    await releaseSteps(current, 6, '1-a', '2-b', '3-c', '4-d')
+    await releaseSteps(current, 6, ['1-a', '2-b', '3-c', '4-d'])
     await network.allReach(6, 'committed', instarVersion)
     expect(await readSteps()).toBe('1-a\n2-b\n3-c\n4-d\n')
     await checkWrites()
@@ -321,10 +323,10 @@ describe('the last release and this build, installed by hand', () => {
 })
 
 /** Releases the notes program with these steps. Each step appends its name to the file `ran` in the data. */
-async function releaseSteps(by: Installation, version: number, ...steps: string[]): Promise<void> {
+async function releaseSteps(by: Installation, version: number, steps: string[], ...words: string[]): Promise<void> {
   const folder = join(by.home, await notesFolder(by, version))
   await mkdir(join(folder, 'steps'))
   for (const step of steps)
     await writeFile(join(folder, 'steps', step), `#!/bin/sh\necho ${step} >> "$INSTAR_DATA/ran"`, { mode: 0o755 })
-  await by.sign(a, 'release', folder, '--migrations', 'steps', ...atOnce, '--no-wait')
+  await by.sign(a, 'release', folder, '--migrations', 'steps', ...atOnce, '--no-wait', ...words)
 }
