@@ -163,6 +163,8 @@ export interface SimulationOptions {
     peer: SimulatedPeer,
     probe: Extract<Effect, { effect: 'probe' }>
   ) => Extract<EffectOutcome, { of: 'probe' }> | undefined
+  /** How long a health probe takes. */
+  readonly probeMs?: number
   /**
    * If set, a peer can fetch a bundle only from a running peer that has the bundle. The first peer gets every published bundle. Peers
    * delete bundles that they have not needed for `retentionMs`.
@@ -557,7 +559,7 @@ export class SimulatedPeer {
         if (this.#switching?.id === effect.id) this.#switching.cancelled = true
         return
       case 'probe':
-        return simulation.later(this, 5, () =>
+        return simulation.later(this, simulation.options.probeMs ?? 5, () =>
           this.done(effect.id, simulation.options.probe?.(this, effect) ?? { of: 'probe', ok: true })
         )
       case 'checkProgram': {

@@ -392,10 +392,14 @@ describe('a probe', () => {
     simulation.run(() => phaseOf(peer, 2) === 'committed')
   })
 
-  it.each([0, 2000])(
-    'that fails in both versions is ignored by a peer that upgrades at once (probation: %i ms)',
-    probationMs => {
-      const simulation = new Simulation({ peers: 1, seed: 1, probe: () => missed })
+  it.each([
+    [0, 5],
+    [2000, 5],
+    [0, 1000]
+  ])(
+    'that fails in both versions is ignored by a peer that upgrades at once (probation: %i ms, probe: %i ms)',
+    (probationMs, probeMs) => {
+      const simulation = new Simulation({ peers: 1, seed: 1, probe: () => missed, probeMs })
       const peer = simulation.peers[0]!
       peer.boot()
       const health = { probe: { method: 'size' } }
