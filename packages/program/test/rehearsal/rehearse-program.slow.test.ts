@@ -28,6 +28,20 @@ it('R28: a rehearsal finds deleted uploads, which the live program keeps (R23)',
   expect(await readdir(join(dataFolderOf(paths.state), 'uploads'))).toHaveLength(3)
 })
 
+it(
+  'repeats a failed migration on a fresh copy, if the old release has left work there',
+  needs('bubblewrap'),
+  async () => {
+    // The old release runs on the copy only if there are enough files to count.
+    const beginJob =
+      'cd $0; mkdir -p uploads; touch uploads/a uploads/b uploads/c; [ -z "$INSTAR_REHEARSAL" ] || touch job; exec sleep 600'
+    const isReady = 'test -e $0/uploads/c && test -z "$INSTAR_REHEARSAL" -o -e $0/job'
+    const program = { run: ['sh', '-c', beginJob, '{data}'], ready: ['sh', '-c', isReady, '{data}'] }
+    const { result } = await rehearse(['test', '!', '-e', '{data}/job'], { program, counts: { declared: [] } })
+    expect(result.ok ? result.report.skipped : result.error.message).toBeUndefined()
+  }
+)
+
 it.for([0, 1])(
   'R23: no command prints replayed credentials if the migration exits with %i',
   needs('bubblewrap'),
