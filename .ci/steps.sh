@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 # The commands that tests need, each with its Debian package.
-declare -A packages=([busybox]=busybox-static [bwrap]=bubblewrap [caddy]=caddy [chromium]=chromium [crun]=crun [curl]=curl
+declare -A packages=([busybox]=busybox-static [bwrap]=bubblewrap [caddy]=caddy [cc]=gcc [chromium]=chromium [crun]=crun [curl]=curl
   [docker-registry]=docker-registry [skopeo]=skopeo [faketime]=faketime [ip]=iproute2 [mkfs.ext4]=e2fsprogs [mkfs.xfs]=xfsprogs
   [newuidmap]=uidmap [nft]=nftables [openssl]=openssl [pasta]=passt [pg_ctlcluster]=postgresql [promtool]=prometheus [python3]=python3 [strace]=strace [systemd-analyze]=systemd
   [lsof]=lsof [ps]=procps)

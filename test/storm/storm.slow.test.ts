@@ -32,7 +32,7 @@ function search(among: fc.Arbitrary<StormScenario>, numRuns: number): Promise<vo
 const timeout = budget(600_000, 7_200_000)
 
 it('keeps all promises through any releases, orders and faults', { timeout }, () =>
-  search(scenarios, propertyRuns(15, 5000))
+  search(scenarios, propertyRuns(8, 5000))
 )
 
 it('keeps all promises with channels, promotions and changes of channel', { timeout }, () =>

@@ -126,28 +126,42 @@ it('restarts with an order for a version that has not arrived', () => {
   expect(() => runStorm(900_576_605)).not.toThrow()
 })
 
-it.for(
-  Object.entries<Mistake>({
-    'a member that was last seen up counts as a grant': ({ state }, fact) => {
+// Each mistake has the first seed that shows it. A change of the simulation can outdate a seed, and the error then names a new one.
+it.for<[string, number, Mistake]>([
+  [
+    'a member that was last seen up counts as a grant',
+    1,
+    ({ state }, fact) => {
       const grants = [state.slots.own?.request ?? '']
       for (const { announcement } of state.roster.values())
         if (announcement.slot?.standing === 'up')
           Object.assign(announcement, { slot: { ...announcement.slot, grants } })
       return fact
-    },
-    'a silent member leaves the group after a timeout': ({ state, now }, fact) => {
+    }
+  ],
+  [
+    'a silent member leaves the group after a timeout',
+    28,
+    ({ state, now }, fact) => {
       for (const { announcement, heardMonoMs } of [...state.roster.values()])
         if (now.monoMs - heardMonoMs > 20_000) state.roster.set(announcement.peer, undefined)
       return fact
-    },
-    'a restart forgets the signed groups': ({ state }, fact) =>
-      fact.fact === 'groups' && !state.started ? { ...fact, groups: [] } : fact,
-    'an unready member grants': (_, fact) =>
+    }
+  ],
+  [
+    'a restart forgets the signed groups',
+    54,
+    ({ state }, fact) => (fact.fact === 'groups' && !state.started ? { ...fact, groups: [] } : fact)
+  ],
+  [
+    'an unready member grants',
+    5,
+    (_, fact) =>
       fact.fact === 'done' && fact.outcome.of === 'checkProgram'
         ? { ...fact, outcome: { of: 'checkProgram', ok: true } }
         : fact
-  })
-)('finds the planted mistake: %s', ([, mistake]) => {
+  ]
+])('finds the planted mistake: %s', ([, keptSeed, mistake]) => {
   const breaksLimit = (seed: number): boolean => {
     try {
       runStorm(seed, mistake)
@@ -157,5 +171,5 @@ it.for(
       return String(thrown).includes('the limit is broken')
     }
   }
-  expect([...Array(500).keys()].some(breaksLimit)).toBe(true)
+  expect([keptSeed, ...Array(500).keys()].find(breaksLimit), 'the seed that shows the mistake').toBe(keptSeed)
 })

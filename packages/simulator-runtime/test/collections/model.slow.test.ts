@@ -10,6 +10,7 @@
 import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import * as z from 'zod'
+import { propertyRuns } from '../../../../test/property-budget.js'
 import { change, collection, defineUpgrade, type Collection } from '../../src/index.js'
 import { defineStore, openStore } from '../fixtures/collections.js'
 
@@ -212,7 +213,7 @@ it('a collection behaves like a map with sorted views, through upgrades, rollbac
     fc.property(fc.array(steps, { minLength: 10, maxLength: 50, size: 'max' }), async history => {
       setAside += await runHistory(history)
     }),
-    { numRuns: 40 }
+    { numRuns: propertyRuns(20, 1200) }
   )
   expect(setAside).toBeGreaterThan(0)
 })

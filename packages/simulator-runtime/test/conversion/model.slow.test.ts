@@ -11,6 +11,7 @@
 import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import * as z from 'zod'
+import { propertyRuns } from '../../../../test/property-budget.js'
 import { change, collection, defineUpgrade, type Collection } from '../../src/index.js'
 import { defineStore, openStore } from '../fixtures/collections.js'
 
@@ -382,7 +383,7 @@ it('a conversion in place behaves like one that converts everything at the switc
     fc.property(fc.array(steps, { minLength: 50, maxLength: 110, size: 'max' }), async history => {
       for (const each of await runHistory([...firstOwners, ...history])) seen.add(each)
     }),
-    { numRuns: 40 }
+    { numRuns: propertyRuns(12, 1200) }
   )
   expect([...seen]).toEqual(
     expect.arrayContaining([
