@@ -7,6 +7,13 @@ export default class PrintFailures {
     for (const suite of suites) print(module, suite.fullName, suite.errors())
     for (const test of module.children.allTests('failed')) print(module, test.fullName, test.result().errors)
   }
+
+  /** Vitest passes if `-t` matches no title. */
+  onTestRunEnd(modules) {
+    if (modules.some(module => module.state() !== 'skipped')) return
+    console.error('--- failed: no test has run')
+    process.exitCode = 1
+  }
 }
 
 function print({ relativeModuleId }, title, errors) {

@@ -9,10 +9,10 @@
 //   node scripts/shards.mjs check [folder]  fails if a file has no shard, a shard is too long, or a path is listed twice or has no file
 
 import { execFileSync } from 'node:child_process'
+import { hash } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { selectTurn } from './rotation.mjs'
 
 /** The processor time of a shard. Two cores of half the speed need 30 minutes for it. */
 const shardSecondsMax = 1800
@@ -21,8 +21,6 @@ const home = dirname(dirname(fileURLToPath(import.meta.url)))
 const [action, ...words] = process.argv.slice(2)
 const root = action === 'check' ? resolve(words[0] ?? home) : home
 const shards = JSON.parse(readFileSync(join(root, '.ci/shards.json'), 'utf8'))
-const kept = JSON.parse(readFileSync(join(root, '.ci/times/long.json'), 'utf8')).seconds
-const secondsOf = file => kept[relative(root, file)] ?? 0
 const entries = Object.entries(shards)
   .flatMap(([shard, { paths }]) => paths.map(path => ({ shard, path })))
   .sort((a, b) => b.path.length - a.path.length)
@@ -53,11 +51,10 @@ function files() {
   process.exit(2)
 }
 
+/** A weekly file's turn depends only on its path. So any seven consecutive seeds run it once, also if other files change meanwhile. */
 function turn() {
-  const { true: weekly = [], false: others = [] } = Object.groupBy(longFiles(), file =>
-    file.endsWith('.weekly.test.ts')
-  )
-  return [...others, ...selectTurn(weekly, secondsOf, Number(words[0]))]
+  const turnOf = file => hash('sha256', relative(root, file), 'buffer').readUInt32BE() % 7
+  return longFiles().filter(file => !file.endsWith('.weekly.test.ts') || turnOf(file) === Number(words[0]) % 7)
 }
 
 function code() {
@@ -109,6 +106,8 @@ function readTimes(path) {
 }
 
 function check() {
+  const kept = JSON.parse(readFileSync(join(root, '.ci/times/long.json'), 'utf8')).seconds
+  const secondsOf = file => kept[relative(root, file)] ?? 0
   const all = longFiles()
   const used = new Set(all.map(entryOf))
   return [

@@ -28,16 +28,17 @@ test('the check of the shards finds a file without a shard, a shard that is too 
   ])
 })
 
-test('a plain run has every long file and some weekly ones, and a shard has all of its files', async () => {
-  const list = async (...args: string[]) => (await runScript([script, ...args], repository)).output.trim().split('\n')
-  const [plain, all] = [await list('turn', '3'), await list('files')]
-  const isWeekly = (file: string) => file.includes('.weekly.')
-  expect(plain.filter(file => !isWeekly(file))).toEqual(all.filter(file => !isWeekly(file)))
-  expect(plain.filter(isWeekly).length).toBeGreaterThan(0)
-  expect(plain.filter(isWeekly).length).toBeLessThan(all.filter(isWeekly).length / 2)
-  expect(new Set(await list('files', 'systemd', 'faults/walks'))).toEqual(
-    new Set(all.filter(file => /test\/(systemd\/|faults\/walks)/.test(file)))
-  )
+const list = async (...args: string[]) => (await runScript([script, ...args], repository)).output.trim().split('\n')
+
+test('seven consecutive seeds run each weekly file once, and each other file seven times', async () => {
+  const week = await Promise.all(Array.from({ length: 7 }, (_, day) => list('turn', `${20_830 + day}`)))
+  const expected = (await list('files')).flatMap(file => Array(file.includes('.weekly.') ? 1 : 7).fill(file))
+  expect(week.flat().sort()).toEqual(expected)
+})
+
+test('a shard or a path selects all of its files', async () => {
+  const wanted = (await list('files')).filter(file => /test\/(systemd\/|faults\/walks)/.test(file))
+  expect((await list('files', 'systemd', 'faults/walks')).sort()).toEqual(wanted)
 })
 
 test('a word that selects nothing is an error, also beside a shard', async () => {
