@@ -24,6 +24,26 @@ const validate = (validator: unknown, value: unknown) => {
 const narrowings: Record<string, readonly [unknown, unknown, unknown]> = {
   'a new key of a record': [z.record(z.enum(['a']), text), z.record(z.enum(['a', 'b']), text), { a: '' }],
   'partialRecord to record': [z.partialRecord(z.enum(['a']), text), z.record(z.enum(['a']), text), {}],
+  'partialRecord to record, with values of any type': [
+    z.partialRecord(z.enum(['a']), z.unknown()),
+    z.record(z.enum(['a']), z.unknown()),
+    {}
+  ],
+  'a new key of a record with values of any type': [
+    z.record(z.enum(['a']), z.any()),
+    z.record(z.enum(['a', 'b']), z.any()),
+    { a: 1 }
+  ],
+  "a record's optional value to a union with undefined": [
+    z.record(z.enum(['a']), text.optional()),
+    z.record(z.enum(['a']), z.union([text, z.undefined()])),
+    {}
+  ],
+  'a new key of a record with exactOptional values': [
+    z.record(z.enum(['a']), text.exactOptional()),
+    z.record(z.enum(['a', 'b']), text.exactOptional()),
+    { a: '' }
+  ],
   'looseRecord to record': [z.looseRecord(z.email(), text), z.record(z.email(), text), { a: '' }],
   'datetime without offset': [z.iso.datetime({ offset: true }), z.iso.datetime(), '2026-01-01T00:00:00+02:00'],
   'datetime without local': [mini.iso.datetime({ local: true }), mini.iso.datetime(), '2026-01-01T00:00:00'],

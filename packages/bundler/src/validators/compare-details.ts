@@ -45,6 +45,7 @@ export function compareDetails(root: TopLevelTypePair, hasSameNormalForm: boolea
     const own = [
       ...(hasSameNormalForm ? [] : [...compareOptions(link), ...compareDefaults(link)]),
       ...compareKeys(link),
+      ...compareRecordKeys(link),
       ...listNotesOfNullishParts(link)
     ]
     return [
@@ -145,6 +146,20 @@ function compareKeys({ old, new: next, parts }: ShapeLink): Note[] {
   })
   const isRelaxed = old.isStrict === true && next.isStrict !== true && next.rest === undefined
   return isRelaxed ? [...notes, { what: 'now ignores undeclared fields', effect: 'repair' }] : notes
+}
+
+/** Compares the keys that a record must have, although its values can be undefined. Other such keys are options of the record. */
+function compareRecordKeys({ old, new: next }: ShapeLink): Note[] {
+  const listOnlyIn = (own: ValidatorShape, other: ValidatorShape): string[] => {
+    if (own.kind !== 'object' || other.kind !== 'object' || own.rest === undefined) return []
+    if (!listUnionOptions(own.rest).some(isOptionalShape)) return []
+    const others = new Set(summarizeDetails(other).neededKeys)
+    return (summarizeDetails(own).neededKeys ?? []).filter(key => !others.has(key))
+  }
+  return [
+    ...listOnlyIn(next, old).map((key): Note => ({ what: `now needs the key ${key}`, effect: 'limit' })),
+    ...listOnlyIn(old, next).map((key): Note => ({ what: `no longer needs the key ${key}`, effect: 'leniency' }))
+  ]
 }
 
 /** Lists how the parts differ whose old type is `null` or `undefined`. The comparison of the shapes skips them. */

@@ -62,6 +62,7 @@ export function readZodDetails(validator: Validator, shape: ValidatorShape): Val
   const options = [...checks.flatMap(listCheckOptions), ...listTypeOptions(node, shape)]
   if (def.type === 'default' || def.type === 'prefault')
     return { options, defaults: { '': formatDefaultValue(() => def.defaultValue) } }
+  if (def.type === 'record') return { options, neededKeys: listNeededKeys(node) }
   return { options, furtherTypes: listFurtherTypes(def, shape).map(inspectValidator) }
 }
 
@@ -82,15 +83,32 @@ function listTypeOptions({ _zod: { def, traits } }: ZodNode, shape: ValidatorSha
       return limitIf(def.inclusive === false && def.discriminator === undefined, 'xor')
     case 'pipe':
       return def.in._zod.def.type === 'transform' ? [{ text: 'preprocess', effect: 'repair' }] : []
-    case 'record': {
-      // A record whose keys are an enum needs every key, unless its values can be undefined.
-      const keys = def.partial === true ? [] : [...(def.keyType._zod.values ?? [])]
-      const isNeeded = !listUnionOptions(inspectValidator(def.valueType)).some(isOptionalShape)
-      return keys.flatMap(key => limitIf(isNeeded, `required key ${formatValue(key)}`))
-    }
+    case 'record':
+      // The normal form must not depend on zod's release, so it omits the keys whose values can be undefined.
+      return listEnumKeys(def).flatMap(key => limitIf(!hasOptionalValues(def), `required key ${key}`))
     default:
       return []
   }
+}
+
+/** Lists the keys of a record, if they are an enum and the record is not partial. */
+function listEnumKeys({ partial, keyType }: Definition): string[] {
+  return partial === true ? [] : Array.from(keyType._zod.values ?? [], key => formatValue(key))
+}
+
+function hasOptionalValues({ valueType }: Definition): boolean {
+  return listUnionOptions(inspectValidator(valueType)).some(isOptionalShape)
+}
+
+/** Lists the keys that a record must have. If its values can be undefined, that depends on zod's release, so this asks the validator. */
+function listNeededKeys({ _zod: { def, constr: RecordType } }: ZodNode): string[] {
+  const keys = listEnumKeys(def)
+  if (keys.length === 0 || !hasOptionalValues(def)) return keys
+  const result = new RecordType({ ...def, checks: [] })['~standard'].validate({})
+  if (!(result instanceof Promise)) return result.issues === undefined ? [] : keys
+  // A rule of the author is asynchronous, or has thrown. Its outcome is unknown here, so assume the stricter one.
+  result.catch(() => undefined)
+  return keys
 }
 
 function listCheckOptions(node: ZodNode): ValidatorOption[] {
