@@ -130,14 +130,16 @@ export const bundleKinds: Readonly<Record<string, (by: Installation) => Promise<
   }
 }
 
-async function publish(by: Installation, ...words: string[]): Promise<void> {
+/** Releases a version, which then waits for approval. */
+export async function publish(by: Installation, ...words: string[]): Promise<void> {
   await by.sign(peer, 'release', '--schedule', 'manual', '--probation', '0s', '--stable', '1h', '--no-wait', ...words)
   await by.until(peer, 'waits with the newest version', ({ versions }) =>
     versions.some(each => each.phase === 'waiting')
   )
 }
 
-async function createAndStart(by: Installation, ...words: string[]): Promise<number> {
+/** Creates a network, starts its peer, and returns the HTTP port. */
+export async function createAndStart(by: Installation, ...words: string[]): Promise<number> {
   await by.run(peer, 'network', 'create', ...words, '--keys', 'keys', '--no-passphrase')
   return startWithHttp(by)
 }
