@@ -95,7 +95,7 @@ export default defineConfig(({ mode }) => {
   // The large budget has many more cases (test/property-budget.ts).
   const timeouts = (quickMs: number) => {
     const ms = ['quick', 'fast'].includes(mode) ? quickMs : 600_000
-    return { testTimeout: ms * (mode === 'drawn' ? 2 : isLarge ? 10 : 1), hookTimeout: ms }
+    return { testTimeout: isLarge ? 10 * ms : ms, hookTimeout: ms }
   }
   const shared = {
     exclude: [...defaultExclude, ...leftOutIn(mode)],
