@@ -1,4 +1,4 @@
-// The variants need no processes: see test/storm/reports.slow.test.ts.
+// The variants need no processes: see test/storm/reports.long.test.ts.
 
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'

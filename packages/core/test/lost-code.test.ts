@@ -1,4 +1,4 @@
-// test/storm/reports.slow.test.ts has the stories in which the upgrade does not need the lost code.
+// test/storm/reports.long.test.ts has the stories in which the upgrade does not need the lost code.
 
 import { expect, it } from 'vitest'
 import type { ClassUpgrade } from '@instar/formats'
