@@ -115,10 +115,10 @@ export default defineConfig(({ mode }) => {
     isolate: false
   }
   // In the main job, unit tests take over the workers as the last peers end. Many tests wait for processes, sockets or the disk, so there
-  // are more workers than cores.
+  // are more workers than cores. The quick tests wait less, and each further worker must load all modules.
   const inMainJob = ['quick', 'slow'].includes(mode) && {
     sequence: { groupOrder: 2 },
-    maxWorkers: Math.min(availableParallelism() + 2, 8)
+    maxWorkers: Math.min(availableParallelism() + (mode === 'quick' ? 1 : 2), 8)
   }
   const projects = [
     {
