@@ -19,8 +19,8 @@ const fast = 'packages/{core,disk,formats,rpc,scheduler,signer}/test/**/*.test.t
 
 /**
  * Returns the files that a mode leaves out. The mode `properties` repeats the searches of the main job with the large budget. The mode
- * `large` has these searches and the long files, and is what `.ci/long --full` runs. The mode `drawn` has the same files
- * with fewer cases, and is what `.ci/long` runs.
+ * `large` has these searches, the long files and the weekly files, and is what `.ci/long --full` runs. The mode `drawn` has the same
+ * files with fewer cases, and is what `.ci/long` runs.
  */
 function leftOutIn(mode: string): string[] {
   if (mode === 'fast') return leftOutIn('quick')
@@ -82,6 +82,7 @@ class LongestFirst extends BaseSequencer {
       JSON.parse(readFileSync(join(import.meta.dirname, `.ci/times/${job}.json`), 'utf8')) as {
         seconds: Record<string, number>
       }
+    // A property test runs in both jobs, and takes longer in the long one.
     const kept = { ...read('long').seconds, ...(this.ctx.config.mode in jobs && read('run').seconds) }
     const secondsOf = ({ moduleId }: TestSpecification) =>
       kept[relative(import.meta.dirname, moduleId)] ?? Number.MAX_SAFE_INTEGER

@@ -148,13 +148,13 @@ function compareKeys({ old, new: next, parts }: ShapeLink): Note[] {
   return isRelaxed ? [...notes, { what: 'now ignores undeclared fields', effect: 'repair' }] : notes
 }
 
-/** Compares the keys that a record must have, although its values can be undefined. Other such keys are options of the record. */
+/** Compares the required keys of a record whose values can be undefined. `compareOptions` compares those of all other records. */
 function compareRecordKeys({ old, new: next }: ShapeLink): Note[] {
   const listOnlyIn = (own: ValidatorShape, other: ValidatorShape): string[] => {
     if (own.kind !== 'object' || other.kind !== 'object' || own.rest === undefined) return []
     if (!listUnionOptions(own.rest).some(isOptionalShape)) return []
-    const others = new Set(summarizeDetails(other).neededKeys)
-    return (summarizeDetails(own).neededKeys ?? []).filter(key => !others.has(key))
+    const others = new Set(summarizeDetails(other).requiredRecordKeys)
+    return (summarizeDetails(own).requiredRecordKeys ?? []).filter(key => !others.has(key))
   }
   return [
     ...listOnlyIn(next, old).map((key): Note => ({ what: `now needs the key ${key}`, effect: 'limit' })),

@@ -17,7 +17,7 @@ export interface ValidatorDetails {
   /** The steps to the fields or items that may be absent, but refuse `undefined`. Other libraries than arktype have an option for that. */
   readonly exactSteps?: readonly string[]
   /** The keys that a record must have. They are not part of the normal form, because they can depend on the library's release. */
-  readonly neededKeys?: readonly string[]
+  readonly requiredRecordKeys?: readonly string[]
   /** The types that a value must pass too, such as the second type of a pipe. */
   readonly furtherTypes?: readonly ValidatorShape[]
 }

@@ -62,7 +62,7 @@ export function readZodDetails(validator: Validator, shape: ValidatorShape): Val
   const options = [...checks.flatMap(listCheckOptions), ...listTypeOptions(node, shape)]
   if (def.type === 'default' || def.type === 'prefault')
     return { options, defaults: { '': formatDefaultValue(() => def.defaultValue) } }
-  if (def.type === 'record') return { options, neededKeys: listNeededKeys(node) }
+  if (def.type === 'record') return { options, requiredRecordKeys: listRequiredRecordKeys(node) }
   return { options, furtherTypes: listFurtherTypes(def, shape).map(inspectValidator) }
 }
 
@@ -101,7 +101,7 @@ function hasOptionalValues({ valueType }: Definition): boolean {
 }
 
 /** Lists the keys that a record must have. If its values can be undefined, that depends on zod's release, so this asks the validator. */
-function listNeededKeys({ _zod: { def, constr: RecordType } }: ZodNode): string[] {
+function listRequiredRecordKeys({ _zod: { def, constr: RecordType } }: ZodNode): string[] {
   const keys = listEnumKeys(def)
   if (keys.length === 0 || !hasOptionalValues(def)) return keys
   const result = new RecordType({ ...def, checks: [] })['~standard'].validate({})
