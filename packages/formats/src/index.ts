@@ -341,6 +341,8 @@ export {
   describeFinding,
   describeFindings,
   type Finding,
+  createUncountedFinding,
+  type FindingKind,
   isBlockingFinding,
   ruleOf,
   sortFindings

@@ -2,6 +2,8 @@
 // exact rollback (docs/concepts/health.md). Each test consists of checks, and each check reports findings. The table `checks` says whether
 // a finding stops the release, and what may accept it. To add a check, add its row, and return its findings from the test.
 //
+// A check that passes reports nothing. Otherwise it has failed, warns, does not apply, or has no verdict.
+//
 // The subject and the result of a finding reveal what a peer stores. So an announcement contains only the text of the check's row.
 
 import type { Reason } from '../reason.js'
@@ -26,7 +28,14 @@ export const acceptances = ['approval', 'resume', 'declaration'] as const
 /** One of {@link acceptances}. */
 export type Acceptance = (typeof acceptances)[number]
 
+/**
+ * What a finding says about the release. A check is `inapplicable` if a retry cannot help and the new release is not the cause, as with a
+ * store that Instar reads in neither release. It is `undecided` if it applies, but has reached no verdict.
+ */
+export type FindingKind = 'failure' | 'warning' | 'inapplicable' | 'undecided'
+
 interface Rule {
+  readonly kind: FindingKind
   readonly stops: boolean
   /** Whether an approval accepts only the findings that the operator has seen, or also those that the same test reports later. */
   readonly approval?: 'seen' | 'later'
@@ -36,13 +45,17 @@ interface Rule {
 }
 
 /** A resume accepts no loss, because each peer may lose different data (R28). */
-const loss: Rule = { stops: true, approval: 'seen', declaration: 'drops' }
-const regression: Rule = { stops: true, approval: 'later', resume: true, declaration: 'replay:off' }
-const warning: Rule = { stops: false }
+const loss: Rule = { kind: 'failure', stops: true, approval: 'seen', declaration: 'drops' }
+const regression: Rule = { kind: 'failure', stops: true, approval: 'later', resume: true, declaration: 'replay:off' }
+const warning: Rule = { kind: 'warning', stops: false }
+const inapplicable: Rule = { kind: 'inapplicable', stops: false }
+/** Whatever accepts a test's failure also accepts that the test has no verdict. */
+const undecided = (failure: Rule): Rule => ({ ...failure, kind: 'undecided' })
 
 /** All checks, the worst first. Other peers see `text`. */
 const checks = {
   database: { test: 'count', rule: loss, text: 'an image leaves a database behind' },
+  unreadable: { test: 'count', rule: loss, text: 'data can no longer be read' },
   unusedDatabase: { test: 'count', rule: loss, text: 'another database is opened' },
   entries: { test: 'count', rule: loss, text: 'entries are missing' },
   rows: { test: 'count', rule: loss, text: 'rows are missing' },
@@ -51,6 +64,8 @@ const checks = {
   cells: { test: 'count', rule: loss, text: 'a column has lost values' },
   variety: { test: 'count', rule: loss, text: 'a column is reset to one value' },
   emptiedCells: { test: 'count', rule: warning, text: 'a column has lost a few values' },
+  temporaryData: { test: 'count', rule: warning, text: 'temporary data is gone' },
+  fewFiles: { test: 'count', rule: warning, text: 'a few files are missing' },
   storedEntry: { test: 'entries', rule: regression, text: 'readEntry fails' },
   exposed: { test: 'replay', rule: regression, text: 'a stranger gets private content' },
   error: { test: 'replay', rule: regression, text: 'a route fails' },
@@ -66,7 +81,11 @@ const checks = {
   field: { test: 'replay', rule: warning, text: 'a field is gone or has another type' },
   routeGone: { test: 'replay', rule: warning, text: 'a route is gone' },
   refused: { test: 'replay', rule: warning, text: 'a route is refused' },
-  roundTrip: { test: 'roundTrip', rule: warning, text: 'the old version cannot use the new files' }
+  roundTrip: { test: 'roundTrip', rule: warning, text: 'the old version cannot use the new files' },
+  countUndecided: { test: 'count', rule: undecided(loss), text: 'the count has no verdict' },
+  replayUndecided: { test: 'replay', rule: undecided(regression), text: 'the replay has no verdict' },
+  countInapplicable: { test: 'count', rule: inapplicable, text: 'the count does not apply to some data' },
+  replayInapplicable: { test: 'replay', rule: inapplicable, text: 'the replay does not apply to some reads' }
 } as const satisfies Record<string, { test: keyof typeof tests; rule: Rule; text: string }>
 
 /** The name of a check. */
@@ -86,6 +105,22 @@ const tests = {
 /** Returns what a finding of this check does, and what may accept it. */
 export function ruleOf({ check }: Pick<Finding, 'check'>): Rule {
   return checks[check].rule
+}
+
+/**
+ * Reports that the count has not compared some data.
+ * @param subject the name under which authors would declare the data's loss. An empty name stands for all data
+ * @param cause a clause that follows the word "because"
+ * @param hint what the operator can do about a missing verdict
+ */
+export function createUncountedFinding(
+  kind: 'inapplicable' | 'undecided',
+  subject: string,
+  cause: string,
+  hint?: string
+): Finding {
+  const check = kind === 'undecided' ? 'countUndecided' : 'countInapplicable'
+  return { check, subject, result: `not counted, because ${cause}`, ...(hint !== undefined && { hint }) }
 }
 
 /** Whether a finding stops the release now: its check stops releases, and the finding is not accepted. */
@@ -113,7 +148,7 @@ export function sortFindings(findings: readonly Finding[]): Finding[] {
 
 /** Returns a text such as `comments: 1,204 rows before, 0 after`, or `GET /notes answers with status 500`. */
 export function describeFinding({ check, subject, result }: Finding): string {
-  return `${subject}${checks[check].test === 'count' ? ':' : ''} ${result}`.trim()
+  return `${subject}${checks[check].test === 'count' && subject !== '' ? ':' : ''} ${result}`.trim()
 }
 
 const shownMax = 3
