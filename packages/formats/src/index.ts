@@ -343,7 +343,10 @@ export {
   type Finding,
   createUncountedFinding,
   type FindingKind,
+  createUntestedFinding,
   isBlockingFinding,
+  isOpenFailure,
+  isUntestedFinding,
   ruleOf,
   sortFindings
 } from './health/findings.js'

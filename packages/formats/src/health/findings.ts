@@ -13,7 +13,10 @@ export interface Finding {
   readonly check: Check
   /** A route such as `GET /invoices/<n>`, a method, or data such as `comments` or `data/uploads`. Authors declare a loss by this name. */
   readonly subject: string
-  /** What the check has seen. The text continues a sentence that begins with the subject. */
+  /**
+   * What the check has seen. The text continues a sentence that begins with the subject. If the check does not apply or has no verdict, the
+   * text is the cause, as a clause that follows the word "because".
+   */
   readonly result: string
   /** The amount of data before and after the migration. Only a count sets it. */
   readonly amounts?: { readonly before: number; readonly after: number } | undefined
@@ -82,11 +85,17 @@ const checks = {
   routeGone: { test: 'replay', rule: warning, text: 'a route is gone' },
   refused: { test: 'replay', rule: warning, text: 'a route is refused' },
   roundTrip: { test: 'roundTrip', rule: warning, text: 'the old version cannot use the new files' },
+  rehearsalUndecided: {
+    test: 'rehearsal',
+    rule: { kind: 'undecided', stops: true, approval: 'seen' },
+    text: 'the rehearsal has no verdict'
+  },
   countUndecided: { test: 'count', rule: undecided(loss), text: 'the count has no verdict' },
   replayUndecided: { test: 'replay', rule: undecided(regression), text: 'the replay has no verdict' },
-  countInapplicable: { test: 'count', rule: inapplicable, text: 'the count does not apply to some data' },
-  replayInapplicable: { test: 'replay', rule: inapplicable, text: 'the replay does not apply to some reads' }
-} as const satisfies Record<string, { test: keyof typeof tests; rule: Rule; text: string }>
+  rehearsalInapplicable: { test: 'rehearsal', rule: inapplicable, text: 'the rehearsal does not apply' },
+  countInapplicable: { test: 'count', rule: inapplicable, text: 'the count does not apply' },
+  replayInapplicable: { test: 'replay', rule: inapplicable, text: 'the replay does not apply' }
+} as const satisfies Record<string, { test: keyof typeof tests | Test; rule: Rule; text: string }>
 
 /** The name of a check. */
 export type Check = keyof typeof checks
@@ -99,8 +108,13 @@ const tests = {
   count: { code: 'loss', frame: (list: string) => `it loses data on a copy (${list})` },
   entries: { code: 'replay', frame: (list: string) => `in a replay of stored entries, ${list}` },
   replay: { code: 'replay', frame: (list: string) => `in a replay of recent requests, ${list}` },
-  roundTrip: { code: 'rollbackTest', frame: (list: string) => `the test of the exact rollback failed: ${list}` }
+  roundTrip: { code: 'rollbackTest', frame: (list: string) => `the test of the exact rollback failed: ${list}` },
+  undecided: { code: 'rehearsal', frame: (list: string) => list }
 } as const
+
+/** How a sentence says that a test has left something out. */
+const omissions = { rehearsal: 'not rehearsed', count: 'not counted', replay: 'not replayed' } as const
+type Test = keyof typeof omissions
 
 /** Returns what a finding of this check does, and what may accept it. */
 export function ruleOf({ check }: Pick<Finding, 'check'>): Rule {
@@ -108,19 +122,40 @@ export function ruleOf({ check }: Pick<Finding, 'check'>): Rule {
 }
 
 /**
- * Reports that the count has not compared some data.
- * @param subject the name under which authors would declare the data's loss. An empty name stands for all data
+ * Reports that a test has left something out.
+ * @param subject data or routes, named as authors would declare them. An empty subject stands for the whole test
  * @param cause a clause that follows the word "because"
  * @param hint what the operator can do about a missing verdict
  */
+export function createUntestedFinding(
+  test: Test,
+  kind: 'inapplicable' | 'undecided',
+  subject: string,
+  cause: string,
+  hint?: string
+): Finding {
+  const check = `${test}${kind === 'undecided' ? 'Undecided' : 'Inapplicable'}` as const
+  return { check, subject, result: cause, ...(hint !== undefined && { hint }) }
+}
+
+/** Reports that the count has not compared some data; see {@link createUntestedFinding}. */
 export function createUncountedFinding(
   kind: 'inapplicable' | 'undecided',
   subject: string,
   cause: string,
   hint?: string
 ): Finding {
-  const check = kind === 'undecided' ? 'countUndecided' : 'countInapplicable'
-  return { check, subject, result: `not counted, because ${cause}`, ...(hint !== undefined && { hint }) }
+  return createUntestedFinding('count', kind, subject, cause, hint)
+}
+
+/** Whether a finding says that a check does not apply or has no verdict. */
+export function isUntestedFinding(finding: Finding): boolean {
+  return ['inapplicable', 'undecided'].includes(ruleOf(finding).kind)
+}
+
+/** Whether a finding is a failure that nobody has accepted. */
+export function isOpenFailure(finding: Finding): boolean {
+  return isBlockingFinding(finding) && ruleOf(finding).kind === 'failure'
 }
 
 /** Whether a finding stops the release now: its check stops releases, and the finding is not accepted. */
@@ -147,17 +182,26 @@ export function sortFindings(findings: readonly Finding[]): Finding[] {
 }
 
 /** Returns a text such as `comments: 1,204 rows before, 0 after`, or `GET /notes answers with status 500`. */
-export function describeFinding({ check, subject, result }: Finding): string {
-  return `${subject}${checks[check].test === 'count' && subject !== '' ? ':' : ''} ${result}`.trim()
+export function describeFinding(finding: Finding): string {
+  const { check, subject, result } = finding
+  const { test } = checks[check]
+  const isUntested = isUntestedFinding(finding)
+  const text = isUntested ? `${omissions[test as Test]}, because ${result}` : result
+  return subject === '' ? text : `${subject}${isUntested || test === 'count' ? ':' : ''} ${text}`.trim()
 }
 
 const shownMax = 3
 
-/** Describes findings with one clause for each test. The first finding decides the code. Returns undefined if there are none. */
+/**
+ * Describes findings with one clause for each test, and a last one for missing verdicts. The first clause decides the code. Returns undefined
+ * if no check has failed, warns or lacks a verdict.
+ */
 export function describeFindings(findings: readonly Finding[]): Reason | undefined {
-  const names = [...new Set(findings.map(each => checks[each.check].test))]
-  const clauses = names.map(name => {
-    const own = findings.filter(each => checks[each.check].test === name)
+  const ofKinds = (...kinds: FindingKind[]): Finding[] => findings.filter(each => kinds.includes(ruleOf(each).kind))
+  const groups = Map.groupBy([...ofKinds('failure', 'warning'), ...ofKinds('undecided')], each =>
+    isUntestedFinding(each) ? 'undecided' : (checks[each.check].test as keyof typeof tests)
+  )
+  const clauses = [...groups].map(([name, own]) => {
     // Show one finding of each check before all others, so that many findings of one check do not hide the other checks.
     const firsts = own.filter((each, at) => own.findIndex(other => other.check === each.check) === at)
     const shown = [...new Set([...firsts, ...own])].slice(0, shownMax).map(describeFinding)
