@@ -67,5 +67,15 @@ export class CheckFailedError extends Error {
   readonly code = 'CheckFailed'
 }
 
+/** Thrown if a peer has stopped a release for losses of data. The same command with `--drops` and these names declares them. */
+export class UndeclaredLossesError extends CheckFailedError {
+  constructor(
+    message: string,
+    readonly drops: readonly string[]
+  ) {
+    super(message)
+  }
+}
+
 /** Shells use this exit code for a process that Ctrl-C has ended. */
 export const interruptedExitCode = 130

@@ -3,7 +3,13 @@ import type { UnansweredQuestionsError } from '@instar/planner'
 import { CommanderError } from 'commander'
 import { quote } from 'shlex'
 import { listShellCompletions, shellCompletionArgument } from './completion.js'
-import { CheckFailedError, CommandRefusedError, errorToExitCode, SignaturesNeededError } from './exit-code.js'
+import {
+  CheckFailedError,
+  CommandRefusedError,
+  errorToExitCode,
+  SignaturesNeededError,
+  UndeclaredLossesError
+} from './exit-code.js'
 import type { Io, ProcessIo } from './io.js'
 import { splitErrorMessageLines, type OutputLines } from './output/lines.js'
 import { createCommandOutput, createIo } from './output/output.js'
@@ -59,23 +65,27 @@ function printError(thrown: unknown, argv: readonly string[], io: Io): void {
   else if (isKnown) {
     const [first, ...listing] = splitErrorMessageLines(thrown, thrown.message)
     io.err([`instar: ${first} (${code})`, listing])
+    if (thrown instanceof UndeclaredLossesError)
+      io.err(['', 'If all this data may go, run:', formatCommandLine(argv, ['--drops', quote(thrown.drops.join())])])
   } else io.err(formatUnexpectedError(thrown))
 }
 
-/**
- * Formats the questions that the user must answer before signing. Then repeats the user's command line, and adds the options that answer
- * the questions. The value of `--ticket` is redacted, because CI servers keep their logs.
- */
-function formatOpenQuestions(
-  { questions, options, code }: UnansweredQuestionsError,
-  argv: readonly string[]
-): OutputLines {
+/** Repeats the user's command line with further options. The value of `--ticket` is redacted, because CI servers keep their logs. */
+function formatCommandLine(argv: readonly string[], options: readonly string[]): string {
   const words = argv.map((word, i) => {
     if (argv[i - 1] === '--ticket' || word.startsWith('--ticket='))
       return word.replace(/^(--ticket=)?.*/s, '$1<ticket>')
     return quote(word)
   })
   const line = words.toSpliced(argv.includes('--') ? argv.indexOf('--') : argv.length, 0, ...options).join(' ')
+  return `  instar ${line}`
+}
+
+/** Formats the questions that the user must answer before signing, and the command line that answers them. */
+function formatOpenQuestions(
+  { questions, options, code }: UnansweredQuestionsError,
+  argv: readonly string[]
+): OutputLines {
   return [
     `instar: Nothing was signed, because you must first answer ${formatCount(questions.length, 'question')}. (${code})`,
     ...questions.map(({ text }, i) => ['', `${i + 1}. ${text}`]),
@@ -83,7 +93,7 @@ function formatOpenQuestions(
     options.some(each => each.includes('<'))
       ? 'Fill in the <gaps>, check the other answers, and run:'
       : 'To answer yes, run:',
-    `  instar ${line}`
+    formatCommandLine(argv, options)
   ]
 }
 

@@ -95,11 +95,14 @@ export {
 } from './state/legacy-findings.js'
 export { findLastDataCount, listDeclaredDataLosses } from './state/rehearsal-findings.js'
 export {
-  describeOmittedRoutes,
+  createEmptyReplay,
+  createOmittedRoutesFinding,
+  findCauseOfEmptyReplay,
   routeOmissionCauses,
   type ReplayResult,
   type RouteOmissionCause
 } from './health/replay.js'
+export { reportedLossesSchema, reportOpenLosses } from './report/losses.js'
 export { findLastReplay } from './state/replays.js'
 export {
   coverageStatements,
@@ -127,6 +130,7 @@ export { planVersionSkips, skipsEarlierVersion } from './state/skips.js'
 export { firstStartWaitReason } from './lifecycle/trial/first-start.js'
 export { effectiveRollbackMode, needsRoundTripTest, nextUpgradeVersion } from './hosting/goal.js'
 export {
+  listFindings,
   rehearsalSummaryWithoutMeasurements,
   type DetectedCodeFeatures,
   type RollbackTestPlans,

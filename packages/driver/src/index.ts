@@ -56,7 +56,6 @@ export { type ReadRequestBaseline } from './replay/differences.js'
 export {
   addOmittedRoutesToResult,
   createReadSender,
-  createSkippedReplay,
   defaultReplayTiming,
   reclassifyLockOutIfTokensExpired,
   recordReplayBaselines,

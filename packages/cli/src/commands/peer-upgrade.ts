@@ -1,6 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import { fromStoredTestResults, isLocalBlockerCode, type RollbackTestResult } from '@instar/core'
-import { formatDuration, formatSize, InstarError, omitUndefined } from '@instar/formats'
+import { fromStoredTestResults, isLocalBlockerCode, listFindings, type RollbackTestResult } from '@instar/core'
+import { formatDuration, formatSize, isBlockingFinding, InstarError, omitUndefined } from '@instar/formats'
 import type { RehearsalReport } from '@instar/node/control'
 import type { Io } from '../io.js'
 import type { CliCommand } from '../command.js'
@@ -107,6 +107,8 @@ function addPeerRehearse(peer: CliCommand): void {
       )
       io.result(report, () => formatRehearsalReport(report))
       if (report.skipped !== undefined) throw new CheckFailedError(`The rehearsal of v${report.version} was skipped.`)
+      if (listFindings(fromStoredTestResults(report)).some(isBlockingFinding))
+        throw new CheckFailedError(`The rehearsal of v${report.version} has not passed.`)
     })
 }
 
@@ -168,8 +170,9 @@ function formatRehearsalReport(report: RehearsalReport): OutputLines {
     ]
   const { roundTrip, replay, count } = fromStoredTestResults(report)
   const filesWords = files === 0 ? '' : ` and ${files} files`
+  const isOpen = [replay, count].some(each => each?.findings.some(isBlockingFinding))
   return [
-    `The upgrade to v${version} works on a copy of the state of v${report.stateVersion}.`,
+    `The upgrade to v${version} ${isOpen ? 'has no verdict' : 'works'} on a copy of the state of v${report.stateVersion}.`,
     ...formatExpectedPause(report),
     `  transform           ${formatDuration(Math.max(1, transformMs))}`,
     `  state               ${entries} entries${filesWords}, ${formatSize(bytesBefore)}; afterwards ${report.entriesAfter} entries, ${formatSize(bytesAfter)}`,

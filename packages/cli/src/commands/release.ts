@@ -90,7 +90,12 @@ export function addReleaseCommand(program: CliCommand): void {
         const view = await readAuthoringContext(options, io)
         io.line(`Building ${modules.join(', ')}…`)
         await withImageWorkspace(io, async workplace =>
-          releaseUpgrade(await buildNextVersion(modules, view, { ...options, workplace }, io), view, options, io)
+          releaseUpgrade(
+            await buildNextVersion(modules, view, { ...options, workplace }, io),
+            view,
+            { ...options, canDeclareLosses: true },
+            io
+          )
         )
       })
     })

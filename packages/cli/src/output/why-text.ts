@@ -2,6 +2,7 @@ import { formatDuration, shortenPeerId, stripFullStop, toVersionState } from '@i
 import type { FaultSummary, GateExplanation, WhyReport } from '@instar/node/control'
 import type { CommandOutput } from '../io.js'
 import type { OutputLines } from './lines.js'
+import { formatLosses } from './loss-declaration.js'
 import { formatPhaseAsVersionState, formatTrialProgress } from './status-text.js'
 
 /** Returns the output of `instar why`: it explains for each version why the peer does or does not upgrade to it (R18). */
@@ -29,11 +30,16 @@ export function formatWhyReport(why: WhyReport, output: CommandOutput, nowMs: nu
   }
   if (why.faults.length > 0)
     lines.push('', 'failures at this peer:', ...why.faults.map(each => `  ${formatFault(each, nowMs)}`))
-  return [...lines, ...formatExceptions(why, nowMs), ...formatFailedProcessOutput(why, nowMs)]
+  return [
+    ...lines,
+    ...formatLosses(why.losses ?? []),
+    ...formatExceptions(why, nowMs),
+    ...formatFailedProcessOutput(why, nowMs)
+  ]
 }
 
 /**
- * Formats the diagnostics of one version: the last exceptions that the version's code threw, and the last output lines of the version's
+ * Formats the diagnostics of one version: the data that it loses, the last exceptions that the version's code threw, and the last output lines of the version's
  * program if that has failed.
  */
 export function formatVersionDiagnostics(
@@ -43,6 +49,7 @@ export function formatVersionDiagnostics(
 ): readonly string[] {
   const exceptions = why.exceptions?.filter(each => each.version === version)
   return [
+    ...formatLosses(why.losses?.filter(each => each.version === version) ?? []),
     ...formatExceptions({ ...why, exceptions }, nowMs),
     ...(why.output?.version === version ? formatFailedProcessOutput(why, nowMs) : [])
   ]

@@ -42,7 +42,7 @@ import { confirmIfIrreversible, confirmSigning } from '../options/confirm.js'
 import type { ReleaseOptions } from '../options/upgrade.js'
 import type { OpenedKeystore } from '../trust/keystore.js'
 import { fetchVerifiedTrust, writeProposal } from '../trust/fetch-trust.js'
-import { followRollOut } from '../trust/follow-roll-out.js'
+import { followRollOut, type FollowOptions } from '../trust/follow-roll-out.js'
 import {
   publishProposals,
   waitForBundleReplication,
@@ -53,7 +53,10 @@ import { describeMissingSignatures, findAvailableSigners, signProposalWithKeysto
 import type { VisitorPeerOptions } from './visitor-peer.js'
 
 /** The options of the release command, together with the opened keystore. */
-export type ReleaseWithKeystoreOptions = ReleaseOptions & VisitorPeerOptions & OpenedKeystore
+export type ReleaseWithKeystoreOptions = ReleaseOptions &
+  VisitorPeerOptions &
+  OpenedKeystore &
+  Pick<FollowOptions, 'canDeclareLosses'>
 
 /**
  * Shows the plan of a built upgrade, signs and publishes it, and follows its roll-out.

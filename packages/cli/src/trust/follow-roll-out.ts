@@ -25,13 +25,20 @@ import {
   type RollOutBlocker
 } from '@instar/planner'
 import { retryAcrossPeerRestarts, withControlClient } from '../control/connect.js'
-import { CheckFailedError, MembersLeftBehindError } from '../exit-code.js'
+import { CheckFailedError, MembersLeftBehindError, UndeclaredLossesError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { PeerCommandOptions } from '../options/global.js'
 import { summariseRehearsalCoverage } from '../output/coverage-text.js'
+import { listNamesToDeclare } from '../output/loss-declaration.js'
 import { RollOutProgressPrinter } from '../output/roll-out-progress.js'
 import { formatVersionDiagnostics } from '../output/why-text.js'
 import { createRollOutPoller } from './roll-out-poller.js'
+
+/** The options of a command that follows a roll-out. */
+export interface FollowOptions extends PeerCommandOptions {
+  /** Set if the command takes `--drops`. */
+  readonly canDeclareLosses?: true
+}
 
 /** Waits before the next poll of the peer's status. The delay grows with the number of peers. */
 export function waitBeforeNextStatusPoll(status: PeerStatus): Promise<void> {
@@ -44,7 +51,7 @@ export function waitBeforeNextStatusPoll(status: PeerStatus): Promise<void> {
  * @throws CheckFailedError if the roll-out cannot finish. The error names the peer, its problem and the command to run next
  * @throws MembersLeftBehindError if it has finished without a live member that has no upgrade path
  */
-export async function followRollOut(log: VersionLog, options: PeerCommandOptions, io: Io): Promise<void> {
+export async function followRollOut(log: VersionLog, options: FollowOptions, io: Io): Promise<void> {
   io.line('Following the roll-out. It continues if you press Ctrl-C.')
   const page = io.isJson ? undefined : await io.openPage?.()
   const { classes, instar } = versionEntryOf(log, log.length).descriptor
@@ -55,7 +62,7 @@ export async function followRollOut(log: VersionLog, options: PeerCommandOptions
 async function pollUntilRollOutEnds(
   log: VersionLog,
   progress: RollOutProgressPrinter,
-  options: PeerCommandOptions,
+  options: FollowOptions,
   io: Io
 ): Promise<void> {
   const version = log.length
@@ -86,12 +93,16 @@ async function pollUntilRollOutEnds(
       const why = blocker.trouble && (await fetchPeerExplanation(blocker.peer, options, io))
       const { peer, error, next } = addFullErrorToBlocker(blocker, why)
       const words = `${counts.committed} of ${counts.peers} peers have committed version ${version}.`
+      const drops = listNamesToDeclare(why?.losses?.filter(each => each.version === version) ?? [])
       progress.close()
-      io.result({ ...counts, done: false, peer, error, next }, () => [
+      io.result({ ...counts, done: false, peer, error, next, ...(drops.length > 0 && { drops }) }, () => [
         words,
         ...(why === undefined ? [] : formatVersionDiagnostics(why, blocker.trouble?.version, io.now()))
       ])
-      throw new CheckFailedError(`${error}. ${next}`)
+      const message = `${error}. ${next}`
+      throw drops.length > 0 && options.canDeclareLosses
+        ? new UndeclaredLossesError(message, drops)
+        : new CheckFailedError(message)
     }
     // A member always lists itself as reachable. So no member is reachable only if the command uses a temporary peer, which is not a member.
     if (!listAllMembers(status).some(each => each.reachable))

@@ -3,10 +3,18 @@
 // on.
 
 import * as z from 'zod'
-import { type DataCount, describeCountedData, describeFinding, formatCount, ruleOf } from '@instar/formats'
-import { describeOmittedRoutes, type ReplayResult } from './replay.js'
+import {
+  type DataCount,
+  describeCountedData,
+  describeFinding,
+  type Finding,
+  type FindingKind,
+  formatCount,
+  ruleOf
+} from '@instar/formats'
+import { findCauseOfEmptyReplay, type ReplayResult } from './replay.js'
 
-/** The reasons for skipping a replay. Only reasons that are safe to announce to all peers are listed. */
+/** Why a replay does not apply. Only reasons that are safe to announce to all peers are listed. */
 export const reasonsForSkippingReplay = {
   noSample: 'no recent read was sampled since the last start',
   noQuery: 'none was sampled for this upgrade',
@@ -70,8 +78,7 @@ export type RehearsalCoverage = z.infer<typeof rehearsalCoverageSchema>
 type Details = Partial<Record<CoverageKind, string>>
 
 interface RehearsalResults {
-  /** The reason why the whole rehearsal was skipped, if it was. */
-  readonly skipped: string | undefined
+  readonly unrehearsed: Finding | undefined
   readonly replay: ReplayResult
   readonly count: DataCount | undefined
 }
@@ -79,12 +86,12 @@ interface RehearsalResults {
 /** Summarises the results of a rehearsal as statements about what was and was not tested; see `coverageStatements`. */
 export function buildRehearsalCoverage(
   version: number,
-  { skipped, replay, count }: RehearsalResults
+  { unrehearsed, replay, count }: RehearsalResults
 ): RehearsalCoverage {
   const details: Details =
-    skipped === undefined
+    unrehearsed === undefined
       ? { ...describeReplay(replay), ...(count && describeCount(count)) }
-      : { unrehearsed: `skipped the rehearsal, because ${skipped}` }
+      : { unrehearsed: `skipped the rehearsal, because ${unrehearsed.result}` }
   const bounded = Object.entries(details).map(([kind, text]) => [kind, text.slice(0, detailCharactersMax)] as const)
   return { version, details: Object.fromEntries(bounded) }
 }
@@ -95,11 +102,16 @@ export function encodeCoverageAsLetters({ details }: RehearsalCoverage): string 
 }
 
 function describeReplay(replay: ReplayResult): Details {
-  const { reads, sampled = reads, skipped, isOfEntries, leftOut, entries = isOfEntries ? reads : 0 } = replay
+  const { reads, sampled = reads, isOfEntries, entries = isOfEntries ? reads : 0 } = replay
   const details: Details = {}
   if (entries > 0) details.entries = `read ${entries} stored ${entries === 1 ? 'entry' : 'entries'} with the new code`
-  if (leftOut !== undefined) details.leftOut = `left out ${leftOut.map(describeOmittedRoutes).join('; ')}`
-  const reason = skipped ?? (isOfEntries && reasonsForSkippingReplay.noQuery)
+  const leftOut = describeKinds(
+    replay.findings.filter(each => each.subject !== ''),
+    'undecided',
+    'inapplicable'
+  )
+  if (leftOut.length > 0) details.leftOut = `left out some routes (${joinTruncated(leftOut)})`
+  const reason = findCauseOfEmptyReplay(replay) ?? (isOfEntries && reasonsForSkippingReplay.noQuery)
   if (reason === undefined) return { ...details, reads: `compared ${reads} of ${formatCount(sampled, 'recent read')}` }
   const [kind] = Object.entries(reasonsForSkippingReplay).find(([, words]) => words === reason) ?? []
   return kind === undefined
@@ -108,18 +120,22 @@ function describeReplay(replay: ReplayResult): Details {
 }
 
 function describeCount(count: DataCount): Details {
-  const { counted, gaps, findings } = count
+  const { counted, findings } = count
   const details: Details = {}
+  const uncounted = describeKinds(findings, 'undecided', 'inapplicable')
   if (Object.values(counted).some(Boolean)) {
     details.counted = `counted ${describeCountedData(count)}`
-    if (gaps.length > 0) details.gaps = `did not count all data: ${joinTruncated(gaps)}`
-  } else if (gaps.length > 0) details.uncounted = `counted no data: ${joinTruncated(gaps)}`
-  const list = (stops: boolean) => findings.filter(each => ruleOf(each).stops === stops).map(describeFinding)
-  const [losses, warnings] = [list(true), list(false)]
+    if (uncounted.length > 0) details.gaps = `did not count all data (${joinTruncated(uncounted)})`
+  } else if (uncounted.length > 0) details.uncounted = `counted no data (${joinTruncated(uncounted)})`
+  const [losses, warnings] = [describeKinds(findings, 'failure'), describeKinds(findings, 'warning')]
   if (losses.length > 0) details.losses = `dropped data on purpose (${joinTruncated(losses)})`
   if (warnings.length > 0)
     details.warnings = `saw changes in the data that stop no release (${joinTruncated(warnings)})`
   return details
+}
+
+function describeKinds(findings: readonly Finding[], ...kinds: FindingKind[]): string[] {
+  return findings.filter(each => kinds.includes(ruleOf(each).kind)).map(describeFinding)
 }
 
 function joinTruncated(clauses: readonly string[]): string {

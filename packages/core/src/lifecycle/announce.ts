@@ -264,7 +264,7 @@ function listPendingVersions(state: PeerState, now: Now, format: ReasonFormatter
         phase,
         ...buildWaitFields(state, progress, now, format),
         ...omitUndefined({ isBlocked, hasFailed }),
-        ...(progress.rehearsal.passed?.skipped !== undefined && { isUnrehearsed: true as const }),
+        ...(progress.rehearsal.passed?.unrehearsed !== undefined && { isUnrehearsed: true as const }),
         ...(shouldAnnounceRehearsalRegression(state, progress) && { isCaught: true as const }),
         ...(hasRehearsalFoundDataLoss(progress) && { losesData: true as const }),
         ...(isFailedOrInconclusive({ phase, hasFailed, doubt }) &&

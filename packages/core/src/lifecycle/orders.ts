@@ -47,11 +47,7 @@ import {
 import { markInconclusiveTrialNonBlocking } from './trial/health-signals.js'
 import { beginRollback, operatorRollbackReason } from './trial/rollback.js'
 import { approveTrial, restartTrialChecks } from './trial/trial.js'
-import {
-  findFailureAfterCommit,
-  findInconclusiveReason,
-  hasRehearsalFoundRegression
-} from '../hosting/monitored-version.js'
+import { findFailureAfterCommit, findInconclusiveReason } from '../hosting/monitored-version.js'
 import {
   createPeerWaitTimes,
   createVersionProgress,
@@ -60,6 +56,7 @@ import {
   type StepContext
 } from '../state/step-context.js'
 import { acceptRehearsalFindings } from '../state/rehearsal-findings.js'
+import { explainBlockingFindings } from '../state/rehearsal-summary.js'
 import { findInstallationProgress, isNotYetInstalled } from '../state/roll-out-settings.js'
 import { ensureUpdateProgress, resumeUpdate, toUpdateEntry } from './progress/update-progress.js'
 import { areVersionSkipsFrozen, planVersionSkips } from '../state/skips.js'
@@ -403,7 +400,8 @@ function executeCommand(
   const isApproval = word === 'approve' || word === 'goNow'
   const isInconclusive = isApproval && findInconclusiveReason(progress) !== undefined
   const lacksCode = state.lostCode !== undefined && !progress.isUpdate
-  if (isInconclusive && hasRehearsalFoundRegression(progress)) acceptRehearsalFindings(context, progress, 'approval')
+  if (isInconclusive && explainBlockingFindings(progress.rehearsal.passed))
+    acceptRehearsalFindings(context, progress, 'approval')
   else if ((isInconclusive || (isApproval && lacksCode)) && isNotYetInstalled(state, progress))
     applyOperatorCommand(context, 'passDoubt', version)
   if (isApproval && isRollOutPaused(state, progress, context.now)) applyOperatorCommand(context, 'passPause', version)

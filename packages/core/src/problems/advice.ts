@@ -244,10 +244,12 @@ const inconclusiveDefinitions = {
     remedy: it => [
       [
         suggestCommand(`remove the cause and run %${it.accepts ? '' : ' at that peer'}`, 'peer rehearse'),
-        it.approve('run % if only the isolation is the cause')
+        it.approve('run % to upgrade without that check')
       ]
     ],
-    effects: { approve: 'This peer stops the service, although it may not start again.' }
+    effects: {
+      approve: 'This peer upgrades without that check, although the service may lose data or not start again.'
+    }
   },
   inconclusiveTrial: {
     says: describeInconclusive,

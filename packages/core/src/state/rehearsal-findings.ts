@@ -5,13 +5,16 @@ import {
   acceptFindings,
   chainIdPrefixOf,
   type ClassLineage,
+  createUncountedFinding,
   type DataCount,
   type DataCountRequest,
   findClassUpgrade,
   type Finding,
   findSupersedingVersion,
   isBlockingFinding,
+  describeFinding,
   isDeclaredLoss,
+  isUntestedFinding,
   listVersionsWithAncestors,
   omitUndefined,
   ruleOf,
@@ -82,14 +85,14 @@ export function mergeTestResults(
   { next, last, counts }: MergeInput
 ): RehearsalTestResults {
   const { routes = [], ...replay } = next.replay ?? { reads: 0, findings: [] }
-  const hasNewGap = next.count?.gaps.some(each => last?.count?.gaps.includes(each) !== true)
+  const listUncounted = (count?: DataCount) => count?.findings.filter(isUntestedFinding).map(describeFinding) ?? []
+  const hasCountedLess = listUncounted(next.count).some(each => !listUncounted(last?.count).includes(each))
   const merged = omitUndefined({
-    count: keepUntestedFindings(next.count, last?.count, () => hasNewGap === false),
+    unrehearsed: next.unrehearsed,
+    count: keepUntestedFindings(next.count, last?.count, () => !hasCountedLess),
     // A rehearsal that the operator starts reads all entries of a class, so it always tests them again.
-    replay: keepUntestedFindings(
-      next.replay && replay,
-      last?.replay,
-      each => each.check === 'storedEntry' || routes.includes(each.subject)
+    replay: keepUntestedFindings(next.replay && replay, last?.replay, each =>
+      each.check === 'storedEntry' ? !replay.findings.some(isUndecided) : routes.includes(each.subject)
     ),
     roundTrip: next.roundTrip
   })
@@ -105,7 +108,11 @@ export function mergeTestResults(
   })
 }
 
-/** If the new result has not tested the subject of an earlier finding, keeps that finding and the earlier totals. */
+function isUndecided(finding: Finding): boolean {
+  return ruleOf(finding).kind === 'undecided'
+}
+
+/** If the new result has not tested the subject of an earlier failure, keeps that finding and the earlier totals. */
 function keepUntestedFindings<Result extends { readonly findings: readonly Finding[] }>(
   next: Result | undefined,
   last: Result | undefined,
@@ -113,7 +120,8 @@ function keepUntestedFindings<Result extends { readonly findings: readonly Findi
 ): Result | undefined {
   if (next === undefined || last === undefined) return next ?? last
   const untested = last.findings.filter(
-    each => ruleOf(each).stops && !wasTested(each) && !next.findings.some(other => isSameFinding(each, other))
+    each =>
+      ruleOf(each).kind === 'failure' && !wasTested(each) && !next.findings.some(other => isSameFinding(each, other))
   )
   return untested.length === 0 ? next : { ...last, findings: sortFindings([...next.findings, ...untested]) }
 }
@@ -123,6 +131,7 @@ function keepUntestedFindings<Result extends { readonly findings: readonly Findi
  * a loss still applies if the lost share has grown by less than ten percentage points.
  */
 function isCoveredByApproval(approved: Finding, finding: Finding): boolean {
+  if (isUndecided(approved) || isUndecided(finding)) return isSameFinding(approved, finding)
   if (ruleOf(finding).approval === 'later') return ruleOf(approved).approval === 'later'
   const keptShare = ({ amounts }: Finding): number => (amounts === undefined ? 0 : amounts.after / amounts.before)
   return isSameFinding(approved, finding) && keptShare(approved) - keptShare(finding) < 0.1
@@ -142,17 +151,29 @@ export function acceptRehearsalFindings(
   by: 'approval' | 'resume'
 ): void {
   const { passed } = progress.rehearsal
+  // A rehearsal without a verdict is not stored, so it must run again to be accepted.
+  progress.rehearsal.retryMonoMs = 0
   if (passed === undefined || !listFindings(passed).some(each => isBlockingFinding(each) && ruleOf(each)[by])) return
-  recordRehearsalResult(context, progress, { ...passed, ...mapFindings(passed, all => acceptFindings(all, by)) })
+  recordRehearsalResult(context, progress, { ...passed, ...acceptTestResults(passed, by) })
+}
+
+/** Marks each finding that this kind of acceptance may accept. */
+export function acceptTestResults(results: RehearsalTestResults, by: 'approval' | 'resume'): RehearsalTestResults {
+  return mapFindings(results, all => acceptFindings(all, by))
 }
 
 function mapFindings(
-  { count, replay, roundTrip }: RehearsalTestResults,
+  { count, replay, roundTrip, unrehearsed }: RehearsalTestResults,
   change: (findings: readonly Finding[]) => Finding[]
 ): RehearsalTestResults {
   const map = <Result extends { readonly findings: readonly Finding[] }>(result: Result | undefined) =>
     result && { ...result, findings: change(result.findings) }
-  return omitUndefined({ count: map(count), replay: map(replay), roundTrip: map(roundTrip) })
+  return omitUndefined({
+    count: map(count),
+    replay: map(replay),
+    roundTrip: map(roundTrip),
+    unrehearsed: unrehearsed && change([unrehearsed])[0]
+  })
 }
 
 /** Returns the data count of the release that this peer has rehearsed or installed last. Undefined if that release converts no state. */
@@ -167,6 +188,6 @@ export function findLastDataCount(
   const upgrade = findClassUpgrade(log, lineage, version)
   if (!serviceTraitsOf(upgrade).hasOwnRelease && (upgrade?.transform ?? 'none') === 'none') return undefined
   const isRevert = versionEntryOf(log, version).descriptor.reverts !== undefined
-  const gap = isRevert ? 'a revert waits for no count' : 'no rehearsal has counted the data'
-  return { version, counted: {}, gaps: [gap], findings: [] }
+  const cause = isRevert ? 'a revert waits for no count' : (passed?.unrehearsed?.result ?? 'no rehearsal has run')
+  return { version, counted: {}, gaps: [], findings: [createUncountedFinding('inapplicable', '', cause)] }
 }

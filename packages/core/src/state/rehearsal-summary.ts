@@ -17,11 +17,16 @@ export interface DetectedCodeFeatures {
 /** The results of the tests that a rehearsal has run. */
 export interface RehearsalTestResults {
   /**
+   * Set if the rehearsal has only copied the files, or has not brought the new program up for a reason that may not be the release's fault.
+   * `pauseMs` then omits the time for the migration and for the program's start.
+   */
+  readonly unrehearsed?: Finding
+  /**
    * The amount of data before and after the migration. Absent if the core did not request a count, or if a class keeps its state unchanged.
-   * A skipped rehearsal can still set this field, to report a database that the new container image would no longer use.
+   * It can be set beside `unrehearsed`, to report a database that the new container image would no longer use.
    */
   readonly count?: DataCount
-  /** The result of replaying recent reads. Absent if the core did not request a replay, or if the rehearsal was skipped. */
+  /** The result of replaying recent reads. Absent if the core did not request a replay, or if `unrehearsed` is set. */
   readonly replay?: ReplayResult
   readonly roundTrip?: RollbackTestResult
 }
@@ -50,15 +55,7 @@ export interface StateRehearsalSummary extends RehearsalTestResults {
   readonly bytesBefore: number
   readonly bytesAfter: number
   readonly diskBytes: number
-  /**
-   * Set if the rehearsal only copied the files, and tested neither the program nor its migration. The value is the reason. `pauseMs` then
-   * omits the time for the migration and for the program's start.
-   */
-  readonly skipped?: string
-  /**
-   * Set if the new program did not start in the rehearsal. The field `skipped` then has the details. The core decides whether the upgrade
-   * may continue.
-   */
+  /** How the isolation may have kept the new program from starting. `unrehearsed` then has the details. */
   readonly doubt?: InconclusiveRehearsalKind
   /** Set if the new release will start beside the running one. `pauseMs` is then 0. */
   readonly overlaps?: true
@@ -72,8 +69,8 @@ export interface StateRehearsalSummary extends RehearsalTestResults {
 }
 
 /** Lists the findings of all tests of a rehearsal. Losses come first. */
-export function listFindings({ count, replay, roundTrip }: RehearsalTestResults = {}): Finding[] {
-  return [count, replay, roundTrip].flatMap(each => each?.findings ?? [])
+export function listFindings({ count, replay, roundTrip, unrehearsed }: RehearsalTestResults = {}): Finding[] {
+  return [...[count, replay, roundTrip].flatMap(each => each?.findings ?? []), ...(unrehearsed ? [unrehearsed] : [])]
 }
 
 /** Returns why the findings of a rehearsal stop the upgrade, or undefined if they do not. If data is lost, the code is `loss`. */

@@ -2,12 +2,13 @@ import {
   classAtVersion,
   describeFindings,
   findClassUpgrade,
+  isUntestedFinding,
   type Reason,
   serviceTraitsOf,
   versionEntryOf
 } from '@instar/formats'
 import { reasonsForSkippingReplay } from '../health/coverage.js'
-import type { ReplayResult } from '../health/replay.js'
+import { createEmptyReplay, type ReplayResult } from '../health/replay.js'
 import { resolveTrialHealthPolicy } from './policy.js'
 import type { PeerState } from './state.js'
 
@@ -68,17 +69,11 @@ export function findLastReplay(
   const { log, lineage, running, versions } = state
   if (lineage === undefined || version === undefined) return undefined
   const { upgrade } = classAtVersion(log, lineage, running)
-  const { replay, skipped } = versions.get(version)?.rehearsal.passed ?? {}
-  if (skipped !== undefined)
-    return { version, reads: 0, findings: [], skipped: `the rehearsal was skipped: ${skipped}` }
-  if (replay !== undefined) return { version, ...replay }
+  const { replay, unrehearsed } = versions.get(version)?.rehearsal.passed ?? {}
+  if (replay !== undefined && unrehearsed === undefined) return { version, ...replay }
   if (!serviceTraitsOf(upgrade).hasOwnRelease) return undefined
-  return {
-    version,
-    reads: 0,
-    findings: [],
-    skipped: findReasonToSkipReplay(state, version) ?? 'the rehearsal was skipped'
-  }
+  const cause = unrehearsed?.result ?? findReasonToSkipReplay(state, version) ?? 'no rehearsal has run'
+  return { version, ...createEmptyReplay('inapplicable', cause) }
 }
 
 /** Describes in one clause how the responses of the two releases differed in the last replay. Returns undefined if they did not differ. */
@@ -86,6 +81,6 @@ export function describeLastReplayDifferences(
   state: Readonly<PeerState>
 ): { version: number; reason: Reason } | undefined {
   const { version = 0, findings = [], isOfEntries } = findLastReplay(state) ?? {}
-  const reason = isOfEntries ? undefined : describeFindings(findings)
+  const reason = isOfEntries ? undefined : describeFindings(findings.filter(each => !isUntestedFinding(each)))
   return reason && { version, reason }
 }

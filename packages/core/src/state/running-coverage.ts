@@ -1,5 +1,6 @@
 import { classAtVersion } from '@instar/formats'
 import { buildRehearsalCoverage, reasonsForSkippingReplay, type RehearsalCoverage } from '../health/coverage.js'
+import { createEmptyReplay } from '../health/replay.js'
 import { findLastDataCount } from './rehearsal-findings.js'
 import { findLastReplay, findReasonToSkipReplay } from './replays.js'
 import type { PeerState } from './state.js'
@@ -12,11 +13,9 @@ export function findTestCoverageOfRunningVersion(state: Readonly<PeerState>): Re
   const { log, lineage, running, joinedAt, versions } = state
   if (lineage === undefined || running <= joinedAt || running > log.length) return undefined
   if (classAtVersion(log, lineage, running).codeVersion !== running) return undefined
-  const replay = findLastReplay(state, running) ?? {
-    reads: 0,
-    findings: [],
-    skipped: findReasonToSkipReplay(state, running) ?? reasonsForSkippingReplay.noQuery
-  }
-  const skipped = versions.get(running)?.rehearsal.passed?.skipped
-  return buildRehearsalCoverage(running, { skipped, replay, count: findLastDataCount(state, running) })
+  const replay =
+    findLastReplay(state, running) ??
+    createEmptyReplay('inapplicable', findReasonToSkipReplay(state, running) ?? reasonsForSkippingReplay.noQuery)
+  const unrehearsed = versions.get(running)?.rehearsal.passed?.unrehearsed
+  return buildRehearsalCoverage(running, { unrehearsed, replay, count: findLastDataCount(state, running) })
 }

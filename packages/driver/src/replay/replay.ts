@@ -8,10 +8,10 @@
 // 4. The new release gets the requests with private content, without their credentials.
 // 5. If it has locked callers out, the running release gets their requests once more, because their tokens may have expired meanwhile.
 //
-// Each pass has a time limit, so that all passes together take about a minute. A request that does not fit into a pass is ignored.
+// A pass continues for as long as the release responds. So its work is bounded by the sample, and not by the machine's speed.
 
 import { setTimeout as delay } from 'node:timers/promises'
-import type { ReplayResult, RouteOmissionCause } from '@instar/core'
+import { createEmptyReplay, createOmittedRoutesFinding, type ReplayResult, type RouteOmissionCause } from '@instar/core'
 import { sortFindings } from '@instar/formats'
 import {
   hasSuccessStatus,
@@ -37,11 +37,11 @@ import { findPrivateContent, isPrivateContentExposed, type PrivateContent } from
 /** The time limits of a replay, and the signal that ends it. */
 export interface ReplayTiming {
   readonly signal: AbortSignal
-  /** The time limit of one pass over all sampled requests. */
+  /** A pass over the sampled requests ends early if the release sends no response for this long. */
   readonly passMs: number
   /** A request counts as hanging if the running release takes longer than this to respond. */
   readonly hangMs: number
-  /** How long to wait for a response before sending the next request anyway. This keeps long polls from using up the time limit of a pass. */
+  /** How long to wait for a response before sending the next request anyway. This keeps long polls from delaying a pass. */
   readonly headStartMs: number
   /** The delay before a request with a differing response is retried. Only a difference that persists counts. */
   readonly settleMs: number
@@ -56,14 +56,19 @@ export const defaultReplayTiming = { passMs: 7000, hangMs: 3000, headStartMs: 25
 type WithRunningRelease = <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean) => Promise<T>
 
 /**
- * A callback for each request that is left out of the replay because it does not succeed at the running release. If it is called again for
- * the same request, the later cause replaces the earlier one.
+ * Receives the cause under which a request is left out if the replay does not compare it. If it is called again for the same request, the
+ * later cause replaces the earlier one.
  */
 type OnLeftOut = (read: SampledRead, cause: RouteOmissionCause) => void
 
+/** The requests of one pass share a signal, and report each response, which keeps the pass going. */
+export interface ReplayPass {
+  readonly signal: AbortSignal
+  readonly onResponse?: () => void
+}
+
 const attemptsMax = 3
 const latencySamplesMax = 5
-const leftOutRoutesMax = 10
 
 /**
  * Records the running release's responses to the sampled requests. If a request has blocked the program or ended a session, the recording
@@ -75,16 +80,18 @@ export async function recordReplayBaselines(
   pace: ReplayTiming,
   onLeftOut?: OnLeftOut
 ): Promise<ReadRequestBaseline[]> {
-  let spentMs = 0
+  // A pass that ends early tells nothing about its other requests.
+  for (const read of sample) onLeftOut?.(read, 'hangs')
   for (let [reads, attempt] = [sample, 1]; ; attempt++) {
-    const { baselines, harmful } = await withRunning(target => {
-      const begunMs = performance.now()
-      return queryRunningRelease(reads, target, pace, onLeftOut).finally(() => (spentMs += performance.now() - begunMs))
-    }, attempt > 1)
+    const { baselines, harmful } = await withRunning(
+      target => queryRunningRelease(reads, target, pace, onLeftOut),
+      attempt > 1
+    )
     for (const read of harmful) onLeftOut?.(read, 'harmful')
     reads = reads.filter(each => !harmful.includes(each))
-    const mayRepeat = reads.length > 0 && attempt < attemptsMax && spentMs < 1.5 * pace.passMs
-    if (harmful.length === 0 || !mayRepeat) return baselines
+    if (harmful.length > 0 && reads.length > 0 && attempt < attemptsMax) continue
+    for (const { read } of baselines) onLeftOut?.(read, 'late')
+    return baselines
   }
 }
 
@@ -95,8 +102,8 @@ async function queryRunningRelease(
   onLeftOut?: OnLeftOut
 ) {
   const served = new Set<string>()
-  const ask = async (read: SampledRead | undefined, signal: AbortSignal) =>
-    read && sendAndSummarise(read, createReadSender(target, pace.hangMs, signal), served)
+  const ask = async (read: SampledRead | undefined, pass: ReplayPass) =>
+    read && sendAndSummarise(read, createReadSender(target, pace.hangMs, pass), served)
   const listSuccessful = (responses: ReadonlyMap<SampledRead, ResponseSummary>) =>
     reads.filter(read => hasSuccessStatus(responses.get(read) ?? { status: 0 }))
   const first = await runPassAfterStart(reads, pace, ask)
@@ -106,22 +113,22 @@ async function queryRunningRelease(
   if (
     hung !== undefined &&
     other !== undefined &&
-    (await createReadSender(target, pace.hangMs, pace.signal)(other)) === undefined
+    (await createReadSender(target, pace.hangMs, pace)(other)) === undefined
   )
     return { baselines: [], harmful: reads.filter(read => read.route === hung.route) }
   const second = await runReplayPass(listSuccessful(first), pace, ask)
   for (const [read, response] of [...first, ...second])
     if (!hasSuccessStatus(response))
       onLeftOut?.(read, isAuthErrorOrRedirect(response) ? 'refused' : response.status === 0 ? 'hangs' : 'fails')
-  const strangers = await runReplayPass(listSuccessful(second), pace, (read, signal) =>
-    ask(read.withoutCredentials(), signal)
+  const strangers = await runReplayPass(listSuccessful(second), pace, (read, pass) =>
+    ask(read.withoutCredentials(), pass)
   )
   // Keep a request with credentials only if the response to the same request without credentials is known. Otherwise a logout could be
   // mistaken for data loss.
   const known = listSuccessful(second).filter(read => strangers.has(read) || read.withoutCredentials() === undefined)
-  const withoutCookies = await runReplayPass(known, pace, async (read, signal) => {
+  const withoutCookies = await runReplayPass(known, pace, async (read, pass) => {
     const bare = read.listKeyHeaders().length > 0 ? read.withoutCookies() : undefined
-    return bare === read ? second.get(read) : ask(bare, signal)
+    return bare === read ? second.get(read) : ask(bare, pass)
   })
   const baselines = known.map(read => {
     const baseline = { read, old: [first, second].flatMap(each => each.get(read) ?? []), stranger: strangers.get(read) }
@@ -140,7 +147,7 @@ async function queryRunningRelease(
 async function runPassAfterStart<Item>(
   items: readonly Item[],
   pace: ReplayTiming,
-  ask: (item: Item, signal: AbortSignal) => Promise<ResponseSummary | undefined>
+  ask: (item: Item, pass: ReplayPass) => Promise<ResponseSummary | undefined>
 ): Promise<Map<Item, ResponseSummary>> {
   const first = await runReplayPass(items, pace, ask)
   const failed = items.filter(item => {
@@ -179,13 +186,13 @@ export async function replayReads(
   const served = new Set<string>()
   const ask = async (
     baseline: ReadRequestBaseline,
-    signal: AbortSignal,
+    pass: ReplayPass,
     isMetered = false
   ): Promise<ComparedReadRequest> => {
     const slowMs = 10 * Math.min(...baseline.old.map(each => each.elapsedMs))
-    // Cap the timeout at twice `hangMs`, because a longer wait would not fit into the time limit of one pass over the sampled requests.
+    // Cap the timeout at twice `hangMs`, because a longer wait would end the pass.
     const timeoutMs = Math.min(2 * pace.hangMs, Math.max(pace.hangMs, slowMs))
-    const send = createReadSender(target, timeoutMs, signal)
+    const send = createReadSender(target, timeoutMs, pass)
     return {
       ...baseline,
       next: await (isMetered
@@ -197,14 +204,15 @@ export async function replayReads(
   const differing = first.filter(each => findDifference(each) !== undefined)
   if (differing.length > 0) await delay(pace.settleMs, undefined, { signal: pace.signal })
   // Retry the differing requests strictly sequentially, so that they do not delay each other.
-  const again = await runReplayPass(differing, { ...pace, headStartMs: pace.passMs }, async (each, signal) => {
-    const repeated = await repeatWhileSlow(() => ask(each, signal, true), pace)
+  const again = await runReplayPass(differing, { ...pace, headStartMs: pace.passMs }, async (each, pass) => {
+    const repeated = await repeatWhileSlow(() => ask(each, pass, true), pace)
     // Two runs can agree by chance, so ask the release what the query has read.
-    const mayVary = findDifference(repeated)?.[0] === 'changedResult' && (await each.read.mayVary?.(target, signal))
+    const mayVary =
+      findDifference(repeated)?.[0] === 'changedResult' && (await each.read.mayVary?.(target, pass.signal))
     return mayVary === true ? { ...repeated, preserves: undefined } : repeated
   })
   const compared = [...first.filter(each => !differing.includes(each)), ...again.values()]
-  if (compared.length === 0) return createSkippedReplay('the time was too short for any request')
+  if (compared.length === 0) return createEmptyReplay('undecided', 'the new release has stopped responding')
   const routes = [...new Set(compared.map(each => each.read.route))]
   const exposed = await findExposedReads(
     baselines,
@@ -265,9 +273,9 @@ async function findExposedReads(
   pace: ReplayTiming,
   served: Set<string>
 ) {
-  const ask = async (content: PrivateContent, signal: AbortSignal) => {
+  const ask = async (content: PrivateContent, pass: ReplayPass) => {
     const read = content.baseline.read.withoutCredentials()
-    const response = read && (await sendAndSummarise(read, createReadSender(target, pace.hangMs, signal), served))
+    const response = read && (await sendAndSummarise(read, createReadSender(target, pace.hangMs, pass), served))
     return response !== undefined && isPrivateContentExposed(content, response) ? content.baseline.read : undefined
   }
   const first = await runReplayPass(findPrivateContent(baselines), pace, ask)
@@ -294,8 +302,8 @@ export async function reclassifyLockOutIfTokensExpired(
   const served = new Set<string>()
   const responses = await withRunning(
     target =>
-      runPassAfterStart(refused, pace, ({ read }, signal) =>
-        sendAndSummarise(read, createReadSender(target, pace.hangMs, signal), served)
+      runPassAfterStart(refused, pace, ({ read }, pass) =>
+        sendAndSummarise(read, createReadSender(target, pace.hangMs, pass), served)
       ),
     true
   )
@@ -306,40 +314,34 @@ export async function reclassifyLockOutIfTokensExpired(
   return { ...replay, findings: sortFindings(replay.findings.map(each => (each === lockOut ? logout : each))) }
 }
 
-/**
- * Adds the omitted routes to a replay's result, grouped by the cause of the omission. A sampled route is omitted if none of its requests
- * was compared. If a request has no entry in `causes`, the replay ran out of time for it.
- */
+/** Adds one finding for each cause under which routes were omitted. A sampled route is omitted if none of its requests was compared. */
 export function addOmittedRoutesToResult(
   replay: ReplayResult,
-  sample: readonly SampledRead[],
   causes: ReadonlyMap<SampledRead, RouteOmissionCause>
 ): ReplayResult {
-  const missing = sample.filter(each => replay.routes?.includes(each.route) !== true)
-  const byRoute = new Map(missing.map(read => [read.route, causes.get(read) ?? 'late']))
-  const leftOut = [...Map.groupBy(byRoute, ([, cause]) => cause)].map(([cause, all]) => {
-    return { cause, count: all.length, routes: all.slice(0, leftOutRoutesMax).map(([route]) => route) }
-  })
-  return leftOut.length === 0 ? replay : { ...replay, leftOut }
+  const missing = [...causes].filter(([read]) => replay.routes?.includes(read.route) !== true)
+  const byRoute = new Map(missing.map(([read, cause]) => [read.route, cause]))
+  const omitted = [...Map.groupBy(byRoute, ([, cause]) => cause)].map(([cause, all]) =>
+    createOmittedRoutesFinding(
+      cause,
+      all.map(([route]) => route)
+    )
+  )
+  return { ...replay, findings: sortFindings([...replay.findings, ...omitted]) }
 }
 
-/** Creates the result of a replay that was skipped. `skipped` is the reason. */
-export function createSkippedReplay(skipped: string): ReplayResult {
-  return { reads: 0, findings: [], skipped }
-}
-
-/** Runs `ask` for each item in order, and returns the results that arrive within the time limit of one pass. @throws the reason of the signal */
+/** Runs `ask` for each item in order, until the release stays silent for `passMs`. @throws the reason of the signal */
 export async function runReplayPass<Item, Result>(
   items: readonly Item[],
   pace: ReplayTiming,
-  ask: (item: Item, signal: AbortSignal) => Promise<Result | undefined>
+  ask: (item: Item, pass: ReplayPass) => Promise<Result | undefined>
 ): Promise<Map<Item, Result>> {
   const results = new Map<Item, Result>()
-  await runWithTimeout(pace.passMs, pace.signal, async signal => {
+  await runWithTimeout(pace.passMs, pace.signal, async (signal, onResponse) => {
     const running: Promise<unknown>[] = []
     for (const item of items) {
       if (signal.aborted) break
-      const asked = ask(item, signal).then(
+      const asked = ask(item, { signal, onResponse }).then(
         result => signal.aborted || result === undefined || results.set(item, result)
       )
       running.push(asked)
@@ -352,16 +354,22 @@ export async function runReplayPass<Item, Result>(
 }
 
 /** Returns a function that sends a request to the target with a timeout. It discards errors, because their messages could quote the request. */
-export function createReadSender(target: ReplayTarget, timeoutMs: number, signal: AbortSignal): SendSampledRead {
-  return read => runWithTimeout(timeoutMs, signal, limited => read.send(target, limited)).catch(() => undefined)
+export function createReadSender(target: ReplayTarget, timeoutMs: number, pass: ReplayPass): SendSampledRead {
+  return async read => {
+    const response = await runWithTimeout(timeoutMs, pass.signal, limited => read.send(target, limited)).catch(
+      () => undefined
+    )
+    if (response !== undefined) pass.onResponse?.()
+    return response
+  }
 }
 
 async function runWithTimeout<T>(
   ms: number,
   signal: AbortSignal,
-  work: (limited: AbortSignal) => Promise<T>
+  work: (limited: AbortSignal, restartTimer: () => void) => Promise<T>
 ): Promise<T> {
   const late = new AbortController()
   const timer = setTimeout(() => late.abort(), ms)
-  return work(AbortSignal.any([signal, late.signal])).finally(() => clearTimeout(timer))
+  return work(AbortSignal.any([signal, late.signal]), () => timer.refresh()).finally(() => clearTimeout(timer))
 }

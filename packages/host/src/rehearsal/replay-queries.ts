@@ -5,13 +5,13 @@
 // errors of the rest of the rehearsal. So the replay runs separately, after the rehearsal and on its own copy. That copy contains the whole
 // state, because even correct code fails if entries are missing.
 
-import type { ReplayResult, RouteOmissionCause } from '@instar/core'
+import { createEmptyReplay, type ReplayResult, type RouteOmissionCause } from '@instar/core'
 import { isBlockingFinding, type HostPlan } from '@instar/formats'
 import {
   addOmittedRoutesToResult,
-  createSkippedReplay,
   defaultReplayTiming,
   recordReplayBaselines,
+  RehearsalNotRunError,
   rehearseInScratchFolder,
   replayReads,
   type ReadRequestBaseline,
@@ -43,8 +43,15 @@ interface QueryReplayInit extends StateRehearsalInit {
  */
 const settleMs = 1000
 
-/** Thrown to skip a replay that cannot compare anything. The message is the reason, and is shown after the word "because". */
-class ReplaySkippedError extends Error {}
+/** Thrown to end a replay that cannot compare anything. The message is the cause, and follows the word "because". */
+class EmptyReplayError extends Error {
+  constructor(
+    readonly kind: 'inapplicable' | 'undecided',
+    cause: string
+  ) {
+    super(cause)
+  }
+}
 
 /** Whether a host serves the named method as a query. `facades` describes the methods of each version that the host serves. */
 export function isQueryOffered(facades: readonly FacadeDescription[], revision: number, name: string): boolean {
@@ -72,9 +79,12 @@ export async function replayQueriesAndExtendReport(
   if (result.ok)
     return { ok: true, report: { ...result.report, elapsedMs: report.elapsedMs + result.report.elapsedMs } }
   const { code, cause } = result.error
-  if (cause instanceof ReplaySkippedError) return { ok: true, report: withReplay(createSkippedReplay(cause.message)) }
+  if (cause instanceof EmptyReplayError)
+    return { ok: true, report: withReplay(createEmptyReplay(cause.kind, cause.message)) }
+  // The running release may have filled the disk, and that must not block its repair.
+  const kind = init.isRepair ? 'inapplicable' : 'undecided'
   if (code === 'DiskFull')
-    return { ok: true, report: withReplay(createSkippedReplay('the disk has no room for a copy')) }
+    return { ok: true, report: withReplay(createEmptyReplay(kind, 'the disk has no room for a copy')) }
   return { ...result, transient: true }
 }
 
@@ -85,17 +95,18 @@ async function replayOnCopy(init: QueryReplayInit, folder: string): Promise<Repl
   const onFreshCopy = async <T>(work: (target: ReplayTarget) => Promise<T>): Promise<T> => {
     await copyStateToFolder(folder, init)
     init.onProgress({ stage: 'replaying recent requests' })
-    return withMutedHost({ ...init, plan: serving }, copy, 'the running release', host => work(toReplayTarget(host)))
+    return withMutedHost({ ...init, plan: serving }, copy, 'running', host => work(toReplayTarget(host)))
   }
   const causes = new Map<SampledRead, RouteOmissionCause>()
   const baselines = await recordReplayBaselines(queries, onFreshCopy, pace, (read, cause) => causes.set(read, cause))
   if (baselines.length === 0)
-    throw new ReplaySkippedError('the running release answers no recent query well on the copy')
-  return withMutedHost(init, copy, 'the new release', async host => {
+    throw new EmptyReplayError('inapplicable', 'the running release answers no recent query well on the copy')
+  return withMutedHost(init, copy, 'new', async host => {
     // Skip the queries that the new release does not offer. An upgrade may disallow a method or stop serving a version, and its signers
     // have approved that.
     const offered = baselines.filter(({ read }) => isQueryOffered(host.facades, read.revision, read.route))
-    if (offered.length === 0) return createSkippedReplay('the new release offers none of the recent queries')
+    if (offered.length === 0)
+      return createEmptyReplay('inapplicable', 'the new release offers none of the recent queries')
     for (const each of baselines) if (!offered.includes(each)) causes.set(each.read, 'unshared')
     const replay = await replayReads(
       await markPreservedResults(init, host, offered),
@@ -103,7 +114,7 @@ async function replayOnCopy(init: QueryReplayInit, folder: string): Promise<Repl
       pace,
       plan.object.revision !== serving.object.revision
     )
-    return addOmittedRoutesToResult(replay, queries, causes)
+    return addOmittedRoutesToResult(replay, causes)
   })
 }
 
@@ -133,20 +144,30 @@ async function markPreservedResults(
 async function withMutedHost<T>(
   init: StateRehearsalInit,
   { folder, replayAtMs }: { readonly folder: string; readonly replayAtMs: number },
-  subject: string,
+  release: 'running' | 'new',
   work: (host: HostProcess) => Promise<T>
 ): Promise<T> {
   const { signal } = init
+  const kind = release === 'new' ? 'undecided' : 'inapplicable'
+  const killed = new EmptyReplayError(
+    init.isRepair ? kind : 'undecided',
+    `the ${release} release was killed on the copy`
+  )
   const muted = { ...init, log: init.log.child({}, { level: 'silent' }), onException: undefined }
   const openAndWork = async (host: HostProcess) => {
     await host.open({ signal })
     return { result: await work(host), wasKilled: await wasKilledFromOutside(host) }
   }
-  const { result, wasKilled } = await withHostOnStateCopy(muted, folder, openAndWork, { replayAtMs }).catch(() => {
-    signal.throwIfAborted()
-    throw new ReplaySkippedError(`${subject} does not start on the copy`)
-  })
-  if (wasKilled) throw new ReplaySkippedError(`${subject} was killed on the copy`)
+  const { result, wasKilled } = await withHostOnStateCopy(muted, folder, openAndWork, { replayAtMs }).catch(
+    (thrown: unknown) => {
+      signal.throwIfAborted()
+      // A kill from outside says nothing about the release.
+      throw thrown instanceof RehearsalNotRunError
+        ? killed
+        : new EmptyReplayError(kind, `the ${release} release does not start on the copy`)
+    }
+  )
+  if (wasKilled) throw killed
   return result
 }
 

@@ -1,7 +1,7 @@
 // The messages of the protocol `/instar/sync/2`, in which two peers compare trust documents. Each exchange has its own stream. One peer
 // sends requests, and the other responds. Each peer first sends a hello, so that both learn whether they lack documents.
 
-import { rehearsalCoverageSchema } from '@instar/core'
+import { rehearsalCoverageSchema, reportedLossesSchema } from '@instar/core'
 import { accept, certificateBytesMax, ignore, type Json, peerNamePattern, reject, type Verdict } from '@instar/formats'
 import { parseTrustHeads, type TrustHeads } from '@instar/signer/internal'
 import * as z from 'zod'
@@ -76,6 +76,7 @@ const credentialSchema = z.object({ certificate: certificateSchema.optional(), p
 const sharedFailureOutputSchema = z.object({
   reasons: z.array(z.object({ version: z.int().min(1), text: z.string().max(300) })).max(16),
   differences: z.string().max(300).optional(),
+  losses: reportedLossesSchema.optional(),
   coverage: rehearsalCoverageSchema.optional(),
   output: z
     .object({

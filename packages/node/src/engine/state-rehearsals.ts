@@ -155,8 +155,9 @@ export async function runManualRehearsal(
     throw new InstarError('TransformFailed', `Version ${version} is ${fullTextOf(inconclusiveReason)}.`)
   // Show the findings that the core has stored, because only they say what is accepted.
   const { report } = result
-  const { count = report.count, replay } = progress?.rehearsal.passed ?? {}
+  const { count = report.count, unrehearsed = report.unrehearsed, replay } = progress?.rehearsal.passed ?? {}
   const marked = {
+    unrehearsed: report.unrehearsed && unrehearsed,
     count: report.count && count,
     replay: report.replay && { ...report.replay, ...(replay && { findings: replay.findings }) }
   }
@@ -179,7 +180,7 @@ export function toRehearsalOutcome(result: StateRehearsalResult, wallMs: number)
       wasKilled: isKilledProcessError(result.error)
     }
   const { stateVersion, pauseMs, transformMs, entries, files, bytesBefore, bytesAfter, diskBytes } = result.report
-  const { roundTrip, replay, count, skipped, doubt, overlaps, whyNoOverlap, portWaitMs, isSample } = result.report
+  const { roundTrip, replay, count, unrehearsed, doubt, overlaps, whyNoOverlap, portWaitMs, isSample } = result.report
   const rounded = { pauseMs: Math.ceil(pauseMs), transformMs: Math.ceil(transformMs) }
   const rehearsed = { stateVersion, atMs: wallMs, ...rounded, entries, files, bytesBefore, bytesAfter, diskBytes }
   return {
@@ -187,7 +188,7 @@ export function toRehearsalOutcome(result: StateRehearsalResult, wallMs: number)
     ok: true,
     rehearsed: {
       ...rehearsed,
-      ...omitUndefined({ roundTrip, replay, count, skipped, doubt, overlaps, whyNoOverlap, portWaitMs, isSample })
+      ...omitUndefined({ roundTrip, replay, count, unrehearsed, doubt, overlaps, whyNoOverlap, portWaitMs, isSample })
     }
   }
 }

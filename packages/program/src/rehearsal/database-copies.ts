@@ -10,6 +10,8 @@ import { writeFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import { dirname, join } from 'node:path'
 import {
+  createUntestedFinding,
+  type Finding,
   formatSize,
   listDatabaseVolumes,
   messageOf,
@@ -70,15 +72,15 @@ export function findDatabaseCopyBlocker(programs: readonly ProgramPlan[], values
 /**
  * Gives a rehearsal fresh copies of the databases that only this peer's program uses. Call `discardDatabaseCopies` afterwards.
  * @param job the context for running the new version's commands in the live environment
- * @param obstacle an already known reason to skip the rehearsal. The function then only measures how long the dumps take
- * @returns how long the switch will take to save and check the databases, and any reason to skip the rehearsal
+ * @param unrehearsed an already known reason why no program may run on the copy. The function then only measures how long the dumps take
+ * @returns how long the switch will take to save and check the databases, and any such reason
  * @throws InstarError DatabaseFailed if a real database cannot be saved
  */
-export async function copyDatabases(job: ProgramJob, data: RehearsalData, obstacle?: string) {
+export async function copyDatabases(job: ProgramJob, data: RehearsalData, unrehearsed?: Finding) {
   await discardDatabaseCopies(data)
   let checkMs = 0
   const copy = async (database: UnsharedDatabase, dump: string): Promise<void> => {
-    if (obstacle !== undefined) return
+    if (unrehearsed !== undefined) return
     await withTransformTimeout(job, async limited => {
       try {
         checkMs += await startCopy(limited, data, database, dump)
@@ -86,21 +88,26 @@ export async function copyDatabases(job: ProgramJob, data: RehearsalData, obstac
         await discardDatabaseCopies(data)
         job.signal.throwIfAborted()
         const why = limited.signal.aborted ? 'that took longer than transformMs' : stripFullStop(messageOf(thrown))
-        obstacle = `the database ${database.name} could not be copied into a temporary server: ${why}`
+        unrehearsed = createUndecidedRehearsal(
+          `the database ${database.name} could not be copied into a temporary server: ${why}`
+        )
       }
     })
   }
   const savingMs = job.databases === undefined ? 0 : await new ProgramDatabases(job.databases, job).measureSaveMs(copy)
-  return { savingMs: savingMs + checkMs, obstacle }
+  return { savingMs: savingMs + checkMs, unrehearsed }
 }
 
-/**
- * Replaces the database copies, which a failed release may have changed, with fresh ones. If that is impossible, returns the reason to skip
- * the rehearsal.
- */
-export async function recreateDatabaseCopies(job: ProgramJob, data: RehearsalData): Promise<string | undefined> {
+/** Replaces the database copies, which a failed release may have changed, with fresh ones. If that is impossible, returns the reason. */
+export async function recreateDatabaseCopies(job: ProgramJob, data: RehearsalData): Promise<Finding | undefined> {
   if (data.databaseCopies.length === 0) return undefined
-  return (await discardDatabaseCopies(data)) ?? (await copyDatabases(job, data)).obstacle
+  const fault = await discardDatabaseCopies(data)
+  return fault === undefined ? (await copyDatabases(job, data)).unrehearsed : createUndecidedRehearsal(fault)
+}
+
+/** Reports that a rehearsal has no verdict. `cause` follows the word "because". */
+export function createUndecidedRehearsal(cause: string): Finding {
+  return createUntestedFinding('rehearsal', 'undecided', '', cause)
 }
 
 /**

@@ -11,9 +11,6 @@ import { extractIsolationFailureMessage, systemPath } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'
 import { awaitCommandExit } from '../launch/job.js'
 
-/** How likely it is that a release failed in a rehearsal because it needs one of the machine's sockets or named pipes. */
-export type MissingSocketLikelihood = 'likely' | 'possible' | 'none'
-
 /** The search for sockets ends after this many entries of one folder and its subfolders. */
 const searchedEntriesMax = 10_000
 const socketErrorPattern = /connection refused|ECONNREFUSED|ENXIO|no such device or address|\b(socket|sock|fifo)\b/i
@@ -31,7 +28,7 @@ export function listPathsSharedWithLiveProcesses(
   return [...new Set(paths.filter(each => existsSync(each)).map(each => realpathSync.native(each)))]
 }
 
-/** Starts a test sandbox that mounts these live paths. If it cannot isolate them, returns the reason to skip the rehearsal. */
+/** Starts a test sandbox that mounts these live paths. If it cannot isolate them, returns the cause. */
 export async function findIsolationBlocker(job: ProgramJob, live: readonly string[]): Promise<string | undefined> {
   if (live.length === 0) return undefined
   const { launcher, version, signal } = job
@@ -44,18 +41,17 @@ export async function findIsolationBlocker(job: ProgramJob, live: readonly strin
 }
 
 /**
- * Estimates whether a release failed in a rehearsal because a socket or named pipe was unavailable. It checks whether a path that is shared
+ * Whether a release may have failed in a rehearsal because a socket or named pipe was unavailable. It checks whether a path that is shared
  * with live processes contains a socket or pipe, and whether the failure looks like a refused connection or a blocked pipe.
  */
-export async function estimateMissingSocketLikelihood(
+export async function mayNeedLiveSocket(
   live: readonly string[],
   failure: { readonly message: string; readonly isTimeout: boolean },
   entriesMax = searchedEntriesMax
-): Promise<MissingSocketLikelihood> {
+): Promise<boolean> {
   const results = await Promise.all(live.map(path => searchSockets(path, entriesMax)))
-  const isNamed = socketErrorPattern.test(failure.message)
-  if (results.includes('found')) return isNamed ? 'likely' : 'possible'
-  return results.includes('unknown') && (isNamed || failure.isTimeout) ? 'possible' : 'none'
+  const isSuspect = socketErrorPattern.test(failure.message) || failure.isTimeout
+  return results.includes('found') || (results.includes('unknown') && isSuspect)
 }
 
 async function searchSockets(path: string, entriesMax: number): Promise<'found' | 'absent' | 'unknown'> {

@@ -1,10 +1,9 @@
 // Runs the old release on a rehearsal's copy, before the migration. This records its responses as the baseline for the replay, and counts
 // the rows in its databases.
 
-import { reasonsForSkippingReplay, type ReplayResult, type RouteOmissionCause } from '@instar/core'
+import { createEmptyReplay, reasonsForSkippingReplay, type ReplayResult, type RouteOmissionCause } from '@instar/core'
 import {
   addOmittedRoutesToResult,
-  createSkippedReplay,
   defaultReplayTiming,
   reclassifyLockOutIfTokensExpired,
   recordReplayBaselines,
@@ -28,7 +27,7 @@ import { withReplayTarget } from './replay-target.js'
 export interface OldReleaseBaseline {
   /**
    * The replayed reads that the old release served successfully, each with the old release's response. If the list is empty, `replay` may
-   * say why the replay was skipped.
+   * say why the replay does not apply.
    */
   readonly baselines: readonly ReadRequestBaseline[]
   readonly replay?: ReplayResult
@@ -102,7 +101,7 @@ async function recordResponses(init: RehearsalContext): Promise<OldReleaseBaseli
       init,
       reclassifyLockOutIfTokensExpired(replay, baselines, onCopy(false), pace)
     )
-    return addOmittedRoutesToResult({ ...(confirmed ?? replay), sampled: sample.length }, all, causes)
+    return addOmittedRoutesToResult({ ...(confirmed ?? replay), sampled: sample.length }, causes)
   }
   const found =
     baselines.length > 0 ? { baselines } : withoutReplay('the running release answers no recent read well on the copy')
@@ -110,5 +109,5 @@ async function recordResponses(init: RehearsalContext): Promise<OldReleaseBaseli
 }
 
 function withoutReplay(why: string): OldReleaseBaseline {
-  return { baselines: [], replay: createSkippedReplay(why) }
+  return { baselines: [], replay: createEmptyReplay('inapplicable', why) }
 }

@@ -1,6 +1,13 @@
 // Copies a program's data for a rehearsal, and runs programs on that copy.
 
-import { InstarError, listPlanPrograms, rehearsalCommandOf, useAndClose } from '@instar/formats'
+import {
+  createUntestedFinding,
+  type Finding,
+  InstarError,
+  listPlanPrograms,
+  rehearsalCommandOf,
+  useAndClose
+} from '@instar/formats'
 import { type ScratchFolderManager, symlinkSafeFs } from '@instar/disk'
 import {
   isUpgradeAtFault,
@@ -53,14 +60,19 @@ export interface RehearsalContext extends ProgramRehearsalInit, RehearsalData {
   readonly launcher: OutputSuppressingLauncher
 }
 
-/** Makes a fresh copy of the program's files and databases. If no program may run on that copy, the result's `obstacle` gives the reason. */
+/** Makes a fresh copy of the program's files and databases. If no program may run on that copy, the result's `unrehearsed` gives the reason. */
 export async function copyDataForRehearsal(init: RehearsalContext) {
   const copied = await copyFolders(init)
-  const torn = 'a consistent copy of the files would suspend the running program for too long'
   // Dump the databases right after copying the files. A dump shows a database as it was when the dump began, so the copied rows are only
   // slightly newer than the copied files.
-  const blocker = copied.isTorn ? torn : await findRehearsalBlocker(init)
+  const blocker = (await findRehearsalBlocker(init)) ?? (copied.isTorn ? reportTornCopy(init) : undefined)
   return { ...copied, ...(await copyDatabases(createVersionJob(init, init.plan.object), init, blocker)) }
+}
+
+/** A running release that writes without a pause must not block its own repair. */
+function reportTornCopy({ isRepair }: RehearsalContext): Finding {
+  const cause = 'a consistent copy of the files would suspend the running program for too long'
+  return createUntestedFinding('rehearsal', isRepair ? 'inapplicable' : 'undecided', '', cause)
 }
 
 async function copyFolders(init: RehearsalContext) {
@@ -78,12 +90,12 @@ async function copyFolders(init: RehearsalContext) {
 }
 
 /** Replaces the rehearsal's copy with a fresh one. Returns the reason if no program may run on the new copy. */
-export async function recreateRehearsalCopy(init: RehearsalContext): Promise<string | undefined> {
+export async function recreateRehearsalCopy(init: RehearsalContext): Promise<Finding | undefined> {
   await symlinkSafeFs.remove(init.stateDirectory)
   await symlinkSafeFs.remove(toRehearsalHomePath(init.stateDirectory))
-  const { obstacle } = await copyDataForRehearsal(init)
+  const { unrehearsed } = await copyDataForRehearsal(init)
   init.launcher.unmute()
-  return obstacle
+  return unrehearsed
 }
 
 /**
@@ -105,8 +117,9 @@ export async function resetCopyToOldRelease(init: RehearsalContext): Promise<voi
  * Throws `Stopped` if the data could not be copied again, so that the peer retries the rehearsal later. Skipping the rehearsal instead
  * would let a release pass although it has just failed.
  */
-export function assertNoCopyBlocker(blocker: string | undefined): void {
-  if (blocker !== undefined) throw new InstarError('Stopped', `The data cannot be copied again, because ${blocker}.`)
+export function assertNoCopyBlocker(blocker: Finding | undefined): void {
+  if (blocker !== undefined)
+    throw new InstarError('Stopped', `The data cannot be copied again, because ${blocker.result}.`)
 }
 
 /** Creates the error for a rehearsal that cannot copy the files because the program is down. The peer retries once the program runs. */
@@ -115,7 +128,12 @@ export function createProgramDownError(): InstarError {
 }
 
 /** Returns why a second instance of the program cannot safely run on the copy, or undefined if it can. */
-async function findRehearsalBlocker(init: RehearsalContext): Promise<string | undefined> {
+async function findRehearsalBlocker(init: RehearsalContext): Promise<Finding | undefined> {
+  const cause = await explainRehearsalBlocker(init)
+  return cause === undefined ? undefined : createUntestedFinding('rehearsal', 'inapplicable', '', cause)
+}
+
+async function explainRehearsalBlocker(init: RehearsalContext): Promise<string | undefined> {
   const { plan, back, runner, values } = init
   const programs = [plan, back ?? plan].flatMap(listPlanPrograms)
   if (programs.some(each => rehearsalCommandOf(each) === undefined))

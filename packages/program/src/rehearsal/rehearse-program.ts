@@ -6,9 +6,10 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { InconclusiveRehearsalKind, ReplayResult, RollbackTestPlans, RollbackTestResult } from '@instar/core'
 import {
+  createUntestedFinding,
   defaultModuleBundleId,
   errorCodeOf,
-  isBlockingFinding,
+  isOpenFailure,
   listPlanPrograms,
   listRequiredGrants,
   messageOf,
@@ -42,8 +43,13 @@ import { decideOverlap } from '../switch/overlap.js'
 import { hasTranslators } from '../switch/state-record.js'
 import { switchProgram } from '../switch/switch-program.js'
 import { createVersionJob } from '../switch/switch-steps.js'
-import { discardDatabaseCopies, recreateDatabaseCopies, type RehearsalData } from './database-copies.js'
-import { estimateMissingSocketLikelihood, listPathsSharedWithLiveProcesses } from './live-paths.js'
+import {
+  createUndecidedRehearsal,
+  discardDatabaseCopies,
+  recreateDatabaseCopies,
+  type RehearsalData
+} from './database-copies.js'
+import { mayNeedLiveSocket, listPathsSharedWithLiveProcesses } from './live-paths.js'
 import { createOutputSuppressingLauncher } from './muting-launcher.js'
 import { mentionsMissingNetwork } from './network-errors.js'
 import { runOldRelease, type OldReleaseBaseline } from './old-release.js'
@@ -106,10 +112,10 @@ export async function rehearseProgram(init: ProgramRehearsalInit): Promise<State
   // support overlays at all. So repeat the rehearsal on a plain copy.
   init.log.info(`repeating the rehearsal on a plain copy of the data${first.ok ? '' : `: ${first.error.message}`}`)
   const second = await rehearseOnce(init, undefined)
-  // Keep the first result if it found a data loss and the second rehearsal was skipped, because a skipped rehearsal does not disprove the loss.
+  // Keep the first result if it found a data loss and the second rehearsal has not run the program, because that disproves no loss.
   if (
     second.ok &&
-    second.report.skipped !== undefined &&
+    second.report.unrehearsed !== undefined &&
     first.ok &&
     hasUnconfirmedDataLoss(first.report.count, init.counts)
   )
@@ -117,8 +123,16 @@ export async function rehearseProgram(init: ProgramRehearsalInit): Promise<State
   if (second.ok || second.error.code !== 'DiskFull') return second
   if (first.ok || first.error.code === 'DiskFull') return first
   if (first.transient) return second
-  const skipped = `the new version fails on an overlay of the data, and the disk has no room for a plain copy: ${stripFullStop(createRedactor(init.values)(first.error.message))}`
-  return { ok: true, report: { ...emptyMeasurements, stateVersion, skipped, doubt: 'failsOnOverlay' } }
+  const cause = `the new version fails on an overlay of the data, and the disk has no room for a plain copy: ${stripFullStop(createRedactor(init.values)(first.error.message))}`
+  return {
+    ok: true,
+    report: {
+      ...emptyMeasurements,
+      stateVersion,
+      unrehearsed: createUndecidedRehearsal(cause),
+      doubt: 'failsOnOverlay'
+    }
+  }
 }
 
 const emptyMeasurements = {
@@ -142,10 +156,10 @@ const emptyMeasurements = {
 function isResultFinal(result: StateRehearsalResult, { counts }: ProgramRehearsalInit, isOnOverlay: boolean): boolean {
   if (!isOnOverlay) return !result.ok || !mayHaveInterruptedMigration(result.report.count, counts)
   if (!result.ok) return ['Stopped', 'DatabaseFailed'].includes(result.error.code)
-  const { doubt, replay, count, pauseMs, portWaitMs = 0, skipped } = result.report
-  if (skipped === undefined && pauseMs - portWaitMs > overlayPauseMsMax) return false
+  const { doubt, replay, count, pauseMs, portWaitMs = 0, unrehearsed } = result.report
+  if (unrehearsed === undefined && pauseMs - portWaitMs > overlayPauseMsMax) return false
   if (hasUnconfirmedDataLoss(count, counts) || mayHaveInterruptedMigration(count, counts)) return false
-  return doubt === undefined && replay?.findings.some(isBlockingFinding) !== true
+  return doubt === undefined && replay?.findings.some(isOpenFailure) !== true
 }
 
 async function rehearseOnce(
@@ -183,21 +197,21 @@ async function runRehearsal(init: RehearsalContext): Promise<Omit<StateRehearsal
   await running?.processes.recordOpenPorts()
   const begunMs = performance.now()
   await createJobDatabases(createVersionJob(init, init.plan.object))?.assertPermitted()
-  const { files, bytes, overlaidBytes, lastRoundMs, savingMs, obstacle } = await copyDataForRehearsal(init)
+  const { files, bytes, overlaidBytes, lastRoundMs, savingMs, unrehearsed: blocker } = await copyDataForRehearsal(init)
   const copyMs = performance.now() - begunMs
-  const trying = obstacle === undefined && (await shouldCountData(init)) ? init : withoutCount(init)
-  const learned: OldReleaseBaseline = obstacle === undefined ? await runOldRelease(trying) : { baselines: [] }
+  const trying = blocker === undefined && (await shouldCountData(init)) ? init : withoutCount(init)
+  const learned: OldReleaseBaseline = blocker === undefined ? await runOldRelease(trying) : { baselines: [] }
   const outcome: RehearsalOutcome =
-    obstacle === undefined ? await upgradeUnlessInconclusive(trying, learned) : { skipped: obstacle }
-  const count = outcome.count ?? (await reportUncountedData(init, outcome.skipped !== undefined))
+    blocker === undefined ? await upgradeUnlessInconclusive(trying, learned) : { unrehearsed: blocker }
+  const count = outcome.count ?? (await reportUncountedData(init, outcome.unrehearsed !== undefined))
   const found = outcome.replay ?? learned.replay
   const replay = found && ((await learned.complete?.(found)) ?? found)
-  const { skipped, pauseMs = 0 } = outcome
+  const { unrehearsed, pauseMs = 0 } = outcome
   const roundTrip =
     init.roundTrip &&
-    (skipped === undefined
+    (unrehearsed === undefined
       ? await testRoundTripOnCopy(init, init.roundTrip, learned.baselines)
-      : createUntestedRollback(skipped))
+      : createUntestedRollback(unrehearsed.result))
   const overlap = decideOverlap(init.plan, init.runner.running?.job, createVersionJob(init, init.plan.object))
   return {
     ...emptyMeasurements,
@@ -219,7 +233,7 @@ function withoutCount({ counts: _, ...rest }: RehearsalContext): RehearsalContex
   return rest
 }
 
-/** Upgrades the copy. A failure that may not be the new version's fault is returned as an inconclusive or skipped rehearsal. */
+/** Upgrades the copy. A failure that may not be the new version's fault is returned as a finding in `unrehearsed`. */
 async function upgradeUnlessInconclusive(
   init: RehearsalContext,
   learned: OldReleaseBaseline
@@ -239,29 +253,33 @@ async function upgradeUnlessInconclusive(
     // the cause of the failure, such as a full disk.
     assertNoCopyBlocker(await recreateRehearsalCopy(init))
     const outcome = await upgradeUnlessInconclusive(withoutCount(init), { baselines: [] })
-    if (outcome.skipped === undefined) throw thrown
+    if (outcome.unrehearsed === undefined) throw thrown
     return outcome
   }
 }
 
 /**
- * If the rehearsal's isolation can explain the new version's failure, returns a skipped or inconclusive outcome.
+ * If the rehearsal's isolation can explain the new version's failure, returns an outcome with `unrehearsed`.
  * @throws the original failure otherwise
  */
 async function attributeFailureToIsolation(init: RehearsalContext, thrown: unknown): Promise<RehearsalOutcome> {
   const [job, message] = [createVersionJob(init, init.plan.object), messageOf(thrown)]
   const inconclusive = (doubt: InconclusiveRehearsalKind, summary: string, cause: string): RehearsalOutcome => ({
-    skipped: `${summary}: ${stripFullStop(createRedactor(init.values)(cause))}`,
+    unrehearsed: createUndecidedRehearsal(`${summary}: ${stripFullStop(createRedactor(init.values)(cause))}`),
     doubt
   })
-  const skipped = await recreateDatabaseCopies(job, init)
-  if (skipped !== undefined) return { skipped }
+  const unrehearsed = await recreateDatabaseCopies(job, init)
+  if (unrehearsed !== undefined) return { unrehearsed }
   const failure = await findOldReleaseFailure(init)
   // If the old release starts in isolation, its grants are not essential. Only a grant that the new release adds can then explain the new
   // release's failure.
   const spared = failure === undefined ? listRequiredGrants(init.serving.plan.object.program) : []
-  if (listRequiredGrants(init.plan.object.program, 'outside').some(each => !spared.includes(each)))
-    return { skipped: "the new version does not start without the machine's network or devices" }
+  if (listRequiredGrants(init.plan.object.program, 'outside').some(each => !spared.includes(each))) {
+    const lack = "without the machine's network or devices"
+    return failure === undefined
+      ? inconclusive('noNetwork', `the new version does not start ${lack}`, message)
+      : { unrehearsed: createUntestedFinding('rehearsal', 'inapplicable', '', `neither version starts ${lack}`) }
+  }
   if (failure !== undefined) {
     const isolation = mentionsMissingNetwork(failure) ? 'isolation, which has no network' : 'isolation'
     return inconclusive('bothFail', `neither the new nor the running version starts in ${isolation}`, failure)
@@ -274,13 +292,9 @@ async function attributeFailureToIsolation(init: RehearsalContext, thrown: unkno
   if (/read-only file system/i.test(message))
     return inconclusive('writesOutside', 'the new version cannot write outside its data folder in isolation', message)
   const isTimeout = errorCodeOf(thrown) === 'TransformTimeout'
-  const need = await estimateMissingSocketLikelihood(
-    listPathsSharedWithLiveProcesses(job, listPlanPrograms(init.plan)),
-    { message, isTimeout }
-  )
-  if (need === 'none') throw thrown
-  const summary = "the new version fails without the machine's sockets and named pipes"
-  return need === 'likely' ? { skipped: summary } : inconclusive('writesOutside', summary, message)
+  const live = listPathsSharedWithLiveProcesses(job, listPlanPrograms(init.plan))
+  if (!(await mayNeedLiveSocket(live, { message, isTimeout }))) throw thrown
+  return inconclusive('writesOutside', "the new version fails without the machine's sockets and named pipes", message)
 }
 
 async function upgradeCopy(
@@ -375,7 +389,7 @@ async function testRoundTripOnCopy(
   if (!hasQueries && reads.length === 0) return createUntestedRollback(nothingComparedMessage)
   // Make a fresh copy of the data, because the new version has already run on the first copy.
   const blocker = await recreateRehearsalCopy(init)
-  if (blocker !== undefined) return createUntestedRollback(blocker)
+  if (blocker !== undefined) return createUntestedRollback(blocker.result)
   init.onProgress({ stage: 'rehearsing old → new → old' })
   const withProgram: RunWithProgram = async (plan, work) => {
     const runner = createRehearsalRunner(init)

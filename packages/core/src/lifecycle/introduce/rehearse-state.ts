@@ -11,13 +11,16 @@ import {
   formatDuration,
   fullTextOf,
   type HostPlan,
+  isOpenFailure,
   isSwitchingPhase,
   isUpgradeFailurePermanent,
   omitUndefined,
   publicTextOf,
+  type Reason,
   type ReasonOrText,
   resolveHealthPolicy,
   serviceTraitsOf,
+  stripFullStop,
   type SwitchStage
 } from '@instar/formats'
 import { findCodeGateWait } from '../../gates/all-gates.js'
@@ -39,6 +42,8 @@ import { rollbackTargetOf } from '../../state/history.js'
 import type { RehearsalOutcome, SwitchOutcome } from '../../state/input.js'
 import type { Now } from '../../now.js'
 import {
+  explainBlockingFindings,
+  listFindings,
   rehearsalSummaryWithoutMeasurements,
   type RollbackTestPlans,
   type StateRehearsalSummary
@@ -48,9 +53,15 @@ import { findReasonToStopVersion } from '../../state/stop.js'
 import { classifyHostWait, isInRestartLoop } from '../../hosting/supervise.js'
 import { allocateEffectId, setPhase, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
 import type { InconclusiveRehearsalKind } from '../../health/inconclusive.js'
+import { createEmptyReplay } from '../../health/replay.js'
 import { classifyDownloadWait, ensureClassBundles, selectMissingBundles } from './bundles.js'
 import { hasRehearsalFoundRegression } from '../../hosting/monitored-version.js'
-import { buildDataCountRequest, mergeTestResults, recordRehearsalResult } from '../../state/rehearsal-findings.js'
+import {
+  acceptTestResults,
+  buildDataCountRequest,
+  mergeTestResults,
+  recordRehearsalResult
+} from '../../state/rehearsal-findings.js'
 import { buildSampleReplayRequest, findReasonToSkipReplay, type SampleReplayRequest } from '../../state/replays.js'
 import { createSkipReason, skipsEarlierVersion } from '../../state/skips.js'
 import { findInconclusiveWait } from '../../problems/command-blockers.js'
@@ -62,8 +73,8 @@ import type { Wait } from '../../state/wait.js'
 //
 // - If the rehearsal succeeds, the peer announces how long the upgrade will pause calls.
 // - If the transform fails, the new version is `failed` until it is resumed (§4). The running version keeps serving (P2).
-// - If a program does not become ready, but may still be correct, the rehearsal is inconclusive. The peer asks its operator, and retries
-//   later.
+// - If a check has no verdict, the peer tries again. It then asks its operator, and keeps retrying. So it does if a program does not
+//   become ready, but may still be correct.
 // - If the replay finds worse responses, or the count finds data loss, the version counts as an inconclusive trial. The peer waits for a
 //   person.
 // - If the rehearsal could not run, for example because the disk was full, the peer reports the reason and retries later.
@@ -76,7 +87,7 @@ import type { Wait } from '../../state/wait.js'
 /** The backoff between inconclusive rehearsals. It is long, because each rehearsal copies the data and suspends the program. */
 const inconclusiveRetries = { retryMinMs: 60_000, retryMaxMs: 3_600_000 }
 
-/** After this many failed attempts to replay sampled reads, the peer upgrades without a replay. The upgrade may repair the cause of the failures. */
+/** After this many failed attempts, the replay of samples has no verdict. A person can accept that, since the upgrade may repair the cause. */
 const sampleAttemptsMax = 3
 
 /** Starts a rehearsal of the version's transform if one is needed. */
@@ -236,8 +247,7 @@ export function buildRehearsalPlans(
       ? buildRoundTripPlans(state, plan, upgrade)
       : undefined
   const replays = findReasonToSkipReplay(state, version) === undefined || undefined
-  const { codeVersion } = classAtVersion(state.log, lineage, running)
-  const isRepair = listVersionsSupersededBy(state, version).includes(codeVersion) || undefined
+  const isRepair = repairsRunningCode(state, version) || undefined
   return {
     plan: roundTrip?.upgraded ?? plan,
     ...omitUndefined({ back, roundTrip, replays, isRepair, counts: buildDataCountRequest(state, version) }),
@@ -269,36 +279,12 @@ export function recordStateRehearsal(context: StepContext, progress: VersionProg
     // Ignore a result that arrives after the upgrade has begun. By then, the peer has already decided whether to keep a copy of the old
     // state.
     if (isSwitchingPhase(progress.phase)) return
-    const { rehearsed } = outcome
-    const { doubt, skipped } = rehearsed
-    const before = findValidRehearsal(state, progress)
-    const results = mergeTestResults(state, version, {
-      next: outcome.rehearsed,
-      last: before,
-      counts: buildDataCountRequest(state, version)
-    })
-    // A skipped rehearsal disproves no finding.
-    if (before !== undefined && skipped !== undefined && hasRehearsalFoundRegression(progress))
-      return recordRehearsalResult(context, progress, { ...before, ...omitUndefined({ count: results.count }) })
-    if (doubt !== undefined && doubt !== state.isolationCauses && !isCheckWaivedByOperator(progress, 'rehearsal')) {
-      const retryMonoMs = now.monoMs + computeBackoffMs(inconclusiveRetries, ++rehearsal.attempt)
-      rehearsal.doubt = skipped === undefined ? undefined : createFailureReason(doubt, skipped)
-      Object.assign(rehearsal, { retryMonoMs, cause: undefined, passed: undefined })
-      return
-    }
-    // If the retry of an inconclusive rehearsal was skipped, keep the inconclusive result, and try again later.
-    if (doubt === undefined && skipped !== undefined && rehearsal.doubt !== undefined) {
-      rehearsal.retryMonoMs = now.monoMs + computeBackoffMs(inconclusiveRetries, ++rehearsal.attempt)
-      return
-    }
-    if (skipped === undefined) setIsolationCauses(context, undefined)
-    Object.assign(rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined, doubt: undefined })
-    recordRehearsalResult(context, progress, { ...rehearsed, ...results })
+    judgeRehearsal(context, progress, outcome.rehearsed)
   } else if (!isUpgradeFailurePermanent(state.config.timing, rehearsal.attempt + 1, outcome)) {
     rehearsal.attempt++
     rehearsal.cause = outcome.cause
     rehearsal.retryMonoMs = now.monoMs + computeBackoffMs(state.config.timing, rehearsal.attempt)
-    if (rehearsal.attempt >= sampleAttemptsMax) maybeSkipSample(context, progress, outcome.cause)
+    if (rehearsal.attempt >= sampleAttemptsMax) maybeGiveUpSample(context, progress, outcome.cause)
   } else if (isReadyToUpgrade(progress)) {
     const { cause } = outcome
     const withOutput = `its rehearsal on a copy of the state failed: ${fullTextOf(cause)}`
@@ -306,7 +292,48 @@ export function recordStateRehearsal(context: StepContext, progress: VersionProg
   }
 }
 
-function maybeSkipSample(context: StepContext, progress: VersionProgress, cause: ReasonOrText): void {
+/** Stores a rehearsal that has a verdict, or whose missing verdict is accepted. Any other rehearsal is repeated. */
+function judgeRehearsal(context: StepContext, progress: VersionProgress, rehearsed: StateRehearsalSummary): void {
+  const { state } = context
+  const { version, rehearsal } = progress
+  const { doubt, unrehearsed } = rehearsed
+  const last = findValidRehearsal(state, progress)
+  const merged = mergeTestResults(state, version, {
+    next: rehearsed,
+    last,
+    counts: buildDataCountRequest(state, version)
+  })
+  // A rehearsal that has not run the new program disproves no finding.
+  if (last !== undefined && unrehearsed !== undefined && hasRehearsalFoundRegression(progress))
+    return recordRehearsalResult(context, progress, { ...last, ...omitUndefined({ count: merged.count }) })
+  const hasFailed = listFindings(merged).some(isOpenFailure)
+  const isApproved =
+    isCheckWaivedByOperator(progress, 'rehearsal') || (doubt !== undefined && doubt === state.isolationCauses)
+  const results = isApproved && !hasFailed ? acceptTestResults(merged, 'approval') : merged
+  const undecided = hasFailed ? undefined : explainBlockingFindings(results)
+  if (undecided !== undefined) {
+    const reason = doubt && unrehearsed ? createFailureReason(doubt, unrehearsed.result) : undecided
+    // A program that has not started has had its second try within the rehearsal.
+    return retryWithoutVerdict(context, progress, reason, doubt === undefined && rehearsal.attempt === 0)
+  }
+  if (unrehearsed === undefined) setIsolationCauses(context, undefined)
+  Object.assign(rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined, doubt: undefined })
+  recordRehearsalResult(context, progress, { ...rehearsed, ...results })
+}
+
+/** Plans the next attempt. Only the first retry is quiet: afterwards the version is inconclusive, and needs a person. */
+function retryWithoutVerdict(
+  { state, now }: StepContext,
+  { rehearsal }: VersionProgress,
+  reason: Reason,
+  isFirst: boolean
+): void {
+  const backoffMs = computeBackoffMs(isFirst ? state.config.timing : inconclusiveRetries, ++rehearsal.attempt)
+  const [cause, doubt] = isFirst ? [reason, undefined] : [undefined, reason]
+  Object.assign(rehearsal, { retryMonoMs: now.monoMs + backoffMs, cause, doubt, passed: undefined })
+}
+
+function maybeGiveUpSample(context: StepContext, progress: VersionProgress, cause: ReasonOrText): void {
   const { state, now } = context
   const { stateVersion } = state.host
   if (
@@ -315,15 +342,21 @@ function maybeSkipSample(context: StepContext, progress: VersionProgress, cause:
     findValidRehearsal(state, progress) !== undefined
   )
     return
-  const skipped = `${sampleAttemptsMax} attempts failed: ${fullTextOf(cause)}`
-  const replay = { isOfEntries: true, reads: 0, findings: [], skipped } as const
-  Object.assign(progress.rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined })
-  recordRehearsalResult(context, progress, {
-    ...rehearsalSummaryWithoutMeasurements,
-    stateVersion,
-    atMs: now.wallMs,
-    replay
-  })
+  // The running release may be the cause, for example by filling the disk. That must not block its repair.
+  const kind = repairsRunningCode(state, progress.version) ? 'inapplicable' : 'undecided'
+  const replay = createEmptyReplay(
+    kind,
+    `${progress.rehearsal.attempt} attempts have failed: ${stripFullStop(fullTextOf(cause))}`
+  )
+  judgeRehearsal(context, progress, { ...rehearsalSummaryWithoutMeasurements, stateVersion, atMs: now.wallMs, replay })
+}
+
+function repairsRunningCode(state: Readonly<PeerState>, version: number): boolean {
+  const { log, lineage, running } = state
+  return (
+    lineage !== undefined &&
+    listVersionsSupersededBy(state, version).includes(classAtVersion(log, lineage, running).codeVersion)
+  )
 }
 
 const stagesWithNewProgram = new Set<SwitchStage | undefined>(['opened', 'transforming', 'transformed'])
@@ -375,7 +408,7 @@ export function describeExpectedPause(state: Readonly<PeerState>, progress: Vers
   if (passed.overlaps === true) return 'calls will not wait, because the releases overlap'
   const pause = formatDuration(Math.max(1, passed.pauseMs))
   const reason =
-    passed.skipped === undefined
+    passed.unrehearsed === undefined
       ? `calls will wait about ${pause}, based on a rehearsal with ${describeRehearsedData(passed)}`
       : `calls will wait ${pause} for the snapshot, and an unknown time for the rest, because the rehearsal was skipped`
   const { whyNoOverlap } = passed

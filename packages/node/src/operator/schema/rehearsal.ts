@@ -10,7 +10,7 @@ export const findingSchema = z.object({
   subject: z
     .string()
     .describe('A route such as `GET /invoices/<n>`, a method, or data such as `comments` or `data/uploads`.'),
-  result: z.string().describe('What the check has seen. It continues a sentence that begins with the subject.'),
+  result: z.string().describe('What the check has seen, or why it does not apply or has no verdict.'),
   amounts: z
     .object({ before: amount, after: amount })
     .optional()
@@ -45,7 +45,9 @@ export const rehearsalReplaySchema = z
       )
       .readonly()
       .optional()
-      .describe('The sampled routes of which no read was compared. Each cause lists its first ten routes.'),
+      .describe(
+        'The sampled routes of which no read was compared. Absent since Instar 0.7.0, which reports them as findings.'
+      ),
     skipped: z.string().optional().describe('Why no read was compared.'),
     findings,
     differences: z.array(differenceSchema).readonly().describe(legacyList),
@@ -87,8 +89,8 @@ export const programRehearsalFields = {
     .enum(inconclusiveRehearsalKinds)
     .optional()
     .describe('Set if the new program did not become ready in isolation.'),
-  skipped: z
-    .string()
+  skipped: z.string().optional().describe('The `result` of `unrehearsed`.'),
+  unrehearsed: findingSchema
     .optional()
     .describe('Why the program and its migration were not tested. `pauseMs` then omits their time.'),
   roundTrip: roundTripSchema.optional()

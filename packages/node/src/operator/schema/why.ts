@@ -1,4 +1,4 @@
-import { gateNames, rehearsalCoverageSchema } from '@instar/core'
+import { gateNames, rehearsalCoverageSchema, reportedLossesSchema } from '@instar/core'
 import { simulationModels, stateKinds, versionPhases, waitReasonKinds } from '@instar/formats'
 import * as z from 'zod'
 import { trialReportSchema } from './trial.js'
@@ -121,6 +121,9 @@ export const whyReportSchema = z.object({
   sharesOutput: z.boolean().optional().describe('True if another peer has sent the full text of its failures.'),
   noOutput: z.string().optional().describe('Why a failed peer has sent no such text, and where to read it.'),
   differences: z.string().optional().describe('What the last replay of another peer has found, if it shares that.'),
+  losses: reportedLossesSchema
+    .optional()
+    .describe('All losses of data that stop a version at the peer. Another peer may withhold them.'),
   coverage: rehearsalCoverageSchema
     .optional()
     .describe('What the peer has tested before its switch to the running version. Another peer may withhold it.'),

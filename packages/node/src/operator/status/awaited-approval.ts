@@ -120,10 +120,10 @@ function describeExpectedPause(
   { rehearsal, version }: VersionProgress,
   allowedMs = 0
 ): string {
-  const { pauseMs, skipped, overlaps, isSample } = rehearsal.passed ?? {}
+  const { pauseMs, unrehearsed, overlaps, isSample } = rehearsal.passed ?? {}
   if (overlaps === true) return 'none, because the releases overlap'
   if (pauseMs !== undefined && !isSample)
-    return `about ${formatDuration(Math.max(1, pauseMs))}${skipped === undefined ? '' : ', plus the migration and the start'}`
+    return `about ${formatDuration(Math.max(1, pauseMs))}${unrehearsed === undefined ? '' : ', plus the migration and the start'}`
   if (effectivePolicy(state).windows !== undefined) return 'not measured yet; it begins in a maintenance window'
   const limitMs = Math.max(state.config.holdMs ?? 0, allowedMs)
   return needsOperatorConsent(state, version)

@@ -1,4 +1,4 @@
-import { findTestCoverageOfRunningVersion, isLive, type PeerState } from '@instar/core'
+import { findTestCoverageOfRunningVersion, isLive, type PeerState, reportOpenLosses } from '@instar/core'
 import { omitUndefined, reportsFailure } from '@instar/formats'
 import type { PeerSupportDetails, SharedFailureOutput } from '@instar/network'
 import type { WhyReport } from '../schema/why.js'
@@ -24,7 +24,11 @@ export function buildSharedFailureOutput(
   })
   return {
     reasons: reasons.slice(0, reasonsMax),
-    ...omitUndefined({ differences: differences?.text, coverage: findTestCoverageOfRunningVersion(state) }),
+    ...omitUndefined({
+      differences: differences?.text,
+      losses: reportOpenLosses(state),
+      coverage: findTestCoverageOfRunningVersion(state)
+    }),
     exceptions,
     ...(output !== undefined && output.version >= running && { output })
   }
@@ -56,8 +60,13 @@ export async function withSharedFailureOutput(
     ...each,
     summary: shared.reasons.find(({ version }) => version === each.version)?.text ?? each.summary
   }))
-  const { output, exceptions, differences, coverage } = shared
-  return { ...why, versions, sharesOutput: true, ...omitUndefined({ output, exceptions, differences, coverage }) }
+  const { output, exceptions, differences, losses, coverage } = shared
+  return {
+    ...why,
+    versions,
+    sharesOutput: true,
+    ...omitUndefined({ output, exceptions, differences, losses, coverage })
+  }
 }
 
 function explainMissingOutput(mayRead: boolean, details: PeerSupportDetails | undefined): string {

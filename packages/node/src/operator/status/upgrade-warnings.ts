@@ -13,9 +13,9 @@ export function listSandboxWarnings(whyNoSandbox: string | undefined): string[] 
 /** Returns one warning for each risk of the next upgrade at this peer. */
 export function listUpgradeWarnings(state: Readonly<PeerState>, traces: StateMeta['traces']): string[] {
   const warnings = [...state.versions.values()].flatMap(({ version, phase, rehearsal: { passed } }) =>
-    passed?.skipped === undefined || (phase !== 'waiting' && phase !== 'trial')
+    passed?.unrehearsed === undefined || (phase !== 'waiting' && phase !== 'trial')
       ? []
-      : `The rehearsal of version ${version} skipped the program and its migration, because ${passed.skipped}.`
+      : `The rehearsal of version ${version} skipped the program and its migration, because ${passed.unrehearsed.result}.`
   )
   return traces === undefined ? warnings : [...warnings, ...listRollbackTraceWarnings(state, traces)]
 }

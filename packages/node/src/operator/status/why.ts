@@ -23,7 +23,8 @@ import {
   skipsEarlierVersion,
   usesChannels,
   type VersionProgress,
-  type Wait
+  type Wait,
+  reportOpenLosses
 } from '@instar/core'
 import {
   cannotReachVersionInChannel,
@@ -80,7 +81,15 @@ export function buildWhyReport(
   const update = release === undefined ? '' : ` It has not committed the update to Instar ${release}.`
   const summary = `${summariseOwnPeer(state, versions)}${update}${stranger}`
   const facades = listOwnFacades(state)
-  return { peer: state.config.peer, self: true, summary, facades, versions, faults: faults.map(toFaultSummary) }
+  return {
+    peer: state.config.peer,
+    self: true,
+    summary,
+    facades,
+    versions,
+    faults: faults.map(toFaultSummary),
+    ...omitUndefined({ losses: reportOpenLosses(state) })
+  }
 }
 
 function listOwnFacades({ host, log, lineage, running }: Readonly<PeerState>): FacadeSummary[] {
