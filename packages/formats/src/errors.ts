@@ -63,6 +63,11 @@ export const errorCodes = [
    * @fix Correct the module. If the finding is harmless, release with `--no-check`.
    */
   'UpgradeCheckFailed',
+  /**
+   * Instar knows that the release does harm, for example because its schedule names a label that no peer has.
+   * @fix Follow the remedy of each harm in the message. To release it anyway, name the harms with `--accept`.
+   */
+  'HarmNotAccepted',
   /** The process that runs the author's code has failed, or a program did not become ready. @fix Read its last messages in `instar log`. */
   'HostFailed',
   /** The host took too long to load its code or open its state. @fix Look for slow code at import time, or raise `timing.loadMs`. */

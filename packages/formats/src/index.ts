@@ -204,6 +204,7 @@ export {
   sortMigrationStepNames,
   stepNameForLegacyMigration
 } from './descriptor/migration-steps.js'
+export { addAcceptedHarms, splitAcceptedHarms, type AcceptedHarm } from './descriptor/accepted-harms.js'
 export { addNarrowingsToNotes, findNarrowingsInNotes } from './descriptor/narrowings.js'
 export { findOverlapBlocker, usesDataFolder } from './descriptor/overlap.js'
 export {

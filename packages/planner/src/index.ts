@@ -1,4 +1,4 @@
-export { assertCalledContractsAreServed } from './draft/affected-callers.js'
+export { assertCalledContractsAreServed, listCallerHarms } from './draft/affected-callers.js'
 export { assertReleaseNotBlocked } from './draft/channel-checks.js'
 export { assertUsesOnlySupportedFeatures } from './draft/class-change.js'
 export { draftPromotion } from './draft/draft-promotion.js'
@@ -12,6 +12,7 @@ export {
 } from './draft/draft-revert.js'
 export { draftUpgrade, type ReleaseDraft } from './draft/draft-upgrade.js'
 export { assertNoDroppedOptions } from './draft/dropped-options.js'
+export { acceptHarms, toHarmName, type Harm } from './draft/harms.js'
 export {
   generatedProgramClassName,
   maybeLoadPublishedClass,
@@ -36,6 +37,7 @@ export {
 } from './draft/release-position.js'
 export { planChannelUpgradePaths, type ChannelUpgradePath } from './draft/release-position.js'
 export { listProgramSettingChanges } from './draft/program-settings.js'
+export { listScheduleHarms } from './draft/schedule-harms.js'
 export { findSourceCommit, type ReleasedCommit } from './draft/source-commits.js'
 export { UnansweredQuestionsError } from './draft/questions.js'
 export { chooseRollbackMode } from './draft/rollback-mode.js'

@@ -11,10 +11,11 @@ import {
   versionEntryOf,
   withMinimumInstarVersion
 } from '@instar/formats'
+import { acceptHarms, listScheduleHarms } from '@instar/planner'
 import type { Io } from '../io.js'
 import type { UpgradeOptions } from '../options/upgrade.js'
 import { buildSchedule, validateScheduleFeasibility } from './build-schedule.js'
-import type { AuthoringContext, ProposedUpgrade } from './build-upgrade.js'
+import { createProposalFromDraft, type AuthoringContext, type ProposedUpgrade } from './build-upgrade.js'
 
 /**
  * Builds the next version as an update of Instar. Runs no code from the archives, and writes no files.
@@ -28,7 +29,7 @@ export async function buildInstarUpdate(
   options: UpgradeOptions & { readonly title?: string },
   io: Io
 ): Promise<ProposedUpgrade> {
-  const { effectiveAdmissionRules, buildNextDescriptorHeader, createProposal } = await import('@instar/signer/internal')
+  const { effectiveAdmissionRules, buildNextDescriptorHeader } = await import('@instar/signer/internal')
   const archives: InstarArchive[] = []
   for (const path of paths) archives.push(await loadArchive(resolve(io.cwd, path)))
   const release = archives[0]?.release ?? ''
@@ -59,7 +60,6 @@ export async function buildInstarUpdate(
     instar: { release, files, schedule, stableMs },
     classes: []
   })
-  const proposal = createProposal('upgrade', { descriptor, manifests: [] }, { trusted, nowMs })
   const problem = validateScheduleFeasibility(schedule, {
     nowMs,
     stableMs,
@@ -74,15 +74,15 @@ export async function buildInstarUpdate(
       `All members run a later release than Instar ${release}, and peers never downgrade Instar: pack a release with a higher number.`
     )
   const hints = archives.flatMap(each => warnOfNodeVersionChange(log, status.node, each.node))
-  return {
+  const draft = {
     descriptor,
     log: appendVersion(log, descriptor),
-    proposal,
     modules: [],
     bundles: [],
     programFiles: archives,
     hints
   }
+  return createProposalFromDraft(acceptHarms(draft, listScheduleHarms(draft.log, status), options.accept), trust)
 }
 
 /** Names a change of Node that programs would get. */

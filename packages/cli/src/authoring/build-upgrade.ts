@@ -15,7 +15,12 @@ import {
 } from '@instar/formats'
 import type { ImageBuildContext } from '@instar/images'
 import {
+  acceptHarms,
   draftRelease,
+  listCallerHarms,
+  listScheduleHarms,
+  listServiceMembers,
+  type Harm,
   type BuiltClass,
   type BuiltProgram,
   type PlannerContext,
@@ -62,13 +67,26 @@ export interface ProposedUpgrade extends ReleaseDraft {
   readonly checked?: ReleaseCheckSummary
 }
 
+/** Returns the harms of a draft that need no check of its code. */
+export function listPlannedHarms({ log }: ReleaseDraft, { status }: AuthoringContext): Harm[] {
+  return [...listCallerHarms(log, listServiceMembers(status)), ...listScheduleHarms(log, status)]
+}
+
+/** Creates the proposal for a draft. Writes no files. */
+export async function createProposalFromDraft(draft: ReleaseDraft, trust: VerifiedTrust): Promise<ProposedUpgrade> {
+  const { createProposal } = await import('@instar/signer/internal')
+  const { descriptor, bundles } = draft
+  const [trusted, nowMs] = [trust.trusted.state, Date.parse(descriptor.createdAt)]
+  const manifests = bundles.map(each => each.manifest)
+  return { ...draft, proposal: createProposal('upgrade', { descriptor, manifests }, { trusted, nowMs }) }
+}
+
 /**
- * Checks that the schedules of a draft are feasible with the network's groups, and creates the proposal for the draft. Writes no files.
+ * Checks that the schedules of a draft are feasible with the network's groups.
  * @throws InstarError BadInput
  */
-export async function createProposalFromDraft(draft: ReleaseDraft, trust: VerifiedTrust): Promise<ProposedUpgrade> {
-  const { effectiveAdmissionRules, createProposal } = await import('@instar/signer/internal')
-  const { descriptor, log, bundles } = draft
+export async function assertSchedulesFeasible({ descriptor, log }: ReleaseDraft, trust: VerifiedTrust): Promise<void> {
+  const { effectiveAdmissionRules } = await import('@instar/signer/internal')
   const [trusted, nowMs] = [trust.trusted.state, Date.parse(descriptor.createdAt)]
   const classes = [...classesAtVersion(log, descriptor.version).keys()]
   const groups = [...effectiveAdmissionRules(trusted).groups.values()]
@@ -76,8 +94,6 @@ export async function createProposalFromDraft(draft: ReleaseDraft, trust: Verifi
     const flaw = validateScheduleFeasibility(schedule, { nowMs, classes, groups, stableMs })
     if (flaw !== undefined) throw new InstarError('BadInput', flaw)
   }
-  const manifests = bundles.map(each => each.manifest)
-  return { ...draft, proposal: createProposal('upgrade', { descriptor, manifests }, { trusted, nowMs }) }
 }
 
 export interface BuildUpgradeOptions extends UpgradeOptions, SourceVersionOptions {
@@ -215,12 +231,11 @@ export async function buildNextVersion(
     { ...options, isUnchecked, schedule, git, nowMs: io.now() },
     { ...view, compareValidators: createValidatorComparer() }
   )
-  const proposed = await createProposalFromDraft(draft, view.trust)
+  await assertSchedulesFeasible(draft, view.trust)
   const out = resolve(io.cwd, options.out)
-  return {
-    ...proposed,
-    checked: options.check ? await checkReleaseDraft(draft, view, out, io) : { lines: [], warnings: [] }
-  }
+  const checked = options.check ? await checkReleaseDraft(draft, view, out, io) : { lines: [], warnings: [] }
+  const accepted = acceptHarms(draft, listPlannedHarms(draft, view), options.accept)
+  return { ...(await createProposalFromDraft(accepted, view.trust)), checked }
 }
 
 /** Returns a function that compares the validators of two bundles only once, although a draft runs again after each question. */

@@ -11,6 +11,7 @@ import {
   resolveHealthPolicy,
   serviceTraitsOf,
   sourceVersionOf,
+  splitAcceptedHarms,
   splitReleaseNotes,
   type ClassUpgrade,
   type Descriptor,
@@ -42,7 +43,8 @@ export async function formatReleasePlan(
   output: CommandOutput
 ): Promise<OutputLines> {
   const { version, title, notes } = descriptor
-  const { text, source } = splitReleaseNotes(notes)
+  const { text: whole, source } = splitReleaseNotes(notes)
+  const { text } = splitAcceptedHarms(whole)
   const heading = (name: string) => ['', output.style('bold', name)]
   const unconfirmed = changes.oldSources.filter(each => each.buildsBundle === false)
   const risks = [

@@ -10,6 +10,7 @@ import {
   isDirectEndpoint,
   resolveHealthPolicy,
   sourceVersionOf,
+  splitAcceptedHarms,
   splitReleaseNotes,
   type ClassUpgrade,
   type Descriptor,
@@ -18,7 +19,7 @@ import {
 import type { UpgradePlan } from '@instar/planner'
 
 /**
- * Returns the risks of a release as whole sentences, with losses of data first.
+ * Returns the risks of a release as whole sentences, with accepted harms and losses of data first.
  * @param plan the predicted roll-out, which shows the older versions that peers stop serving
  */
 export function listReleaseRisks(descriptor: Descriptor, plan?: Pick<UpgradePlan, 'peers'>): string[] {
@@ -29,6 +30,7 @@ export function listReleaseRisks(descriptor: Descriptor, plan?: Pick<UpgradePlan
     list.flatMap(each => describe(each).map(text => (hasSeveralClasses ? `${each.newClass}: ${text}` : text)))
   const narrowed = findNarrowingsInNotes(descriptor.notes)
   const risks = [
+    ...splitAcceptedHarms(descriptor.notes).harms.map(({ name, text }) => `Accepted harm (${name}): ${text}`),
     ...ofEach(upgrades, each => describeLosses(each, version)),
     ...(narrowed === undefined ? [] : [`The release narrows ${narrowed}: calls that work today may fail or change.`]),
     ...describeSupersededVersions(descriptor),

@@ -1,6 +1,11 @@
-import { draftPromotion, type SourceVersionOptions } from '@instar/planner'
+import { acceptHarms, draftPromotion, type SourceVersionOptions } from '@instar/planner'
 import { buildSchedule } from '../authoring/build-schedule.js'
-import { createProposalFromDraft, readAuthoringContext } from '../authoring/build-upgrade.js'
+import {
+  assertSchedulesFeasible,
+  createProposalFromDraft,
+  listPlannedHarms,
+  readAuthoringContext
+} from '../authoring/build-upgrade.js'
 import type { CliCommand } from '../command.js'
 import { addReleaseOptions, addRepairOptions, type ReleaseOptions } from '../options/upgrade.js'
 import { parseChannels, parseVersion } from '../options/values.js'
@@ -23,7 +28,9 @@ export function addPromoteCommand(program: CliCommand): void {
           const view = await readAuthoringContext(options, io)
           const schedule = await buildSchedule(options.schedule, io)
           const draft = await draftPromotion(version, { ...options, channel, schedule, nowMs: io.now() }, view)
-          await releaseUpgrade(await createProposalFromDraft(draft, view.trust), view, options, io)
+          await assertSchedulesFeasible(draft, view.trust)
+          const accepted = acceptHarms(draft, listPlannedHarms(draft, view), options.accept)
+          await releaseUpgrade(await createProposalFromDraft(accepted, view.trust), view, options, io)
         })
     )
 }

@@ -22,7 +22,13 @@ import {
 } from '@instar/planner'
 import { Option } from 'commander'
 import { buildSchedule } from '../authoring/build-schedule.js'
-import { createProposalFromDraft, readAuthoringContext, type AuthoringContext } from '../authoring/build-upgrade.js'
+import {
+  assertSchedulesFeasible,
+  createProposalFromDraft,
+  listPlannedHarms,
+  readAuthoringContext,
+  type AuthoringContext
+} from '../authoring/build-upgrade.js'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
 import { CheckFailedError, SignaturesNeededError } from '../exit-code.js'
@@ -96,8 +102,13 @@ async function revertChannel(channel: string, before: AuthoringContext, options:
     throw new InstarError('ProposalOutdated', `Version ${view.log.length} was published meanwhile: see instar status.`)
   const schedule = await buildSchedule(options.schedule, io)
   const result = await draftRevert(target, { ...options, schedule, nowMs: io.now() }, view)
-  if (result.outcome === 'publish')
-    return releaseUpgrade(await createProposalFromDraft(result.draft, view.trust), view, options, io)
+  if (result.outcome === 'publish') {
+    const { draft } = result
+    await assertSchedulesFeasible(draft, view.trust)
+    // A revert is urgent, so its harms are only warnings.
+    const hints = [...draft.hints, ...listPlannedHarms(draft, view).map(each => each.text)]
+    return releaseUpgrade(await createProposalFromDraft({ ...draft, hints }, view.trust), view, options, io)
+  }
   if (result.outcome === 'done') {
     // If the version is already halted, but not by `instar revert`, publish another halt that marks it as reverted. Otherwise the next
     // release would inherit the version's settings.

@@ -34,6 +34,8 @@ export const defaultProposalFolder = 'upgrade'
 export interface UpgradeOptions extends PeerCommandOptions, DryRunOptions, VerboseOptions, AuthorRollOutSettings {
   readonly schedule: StrategyArgument
   readonly out: string
+  /** The names of the known harms that the author accepts. */
+  readonly accept?: readonly string[]
 }
 
 export function addUpgradeOptions(command: CliCommand): CliCommand {
@@ -114,7 +116,7 @@ export function addUpgradeOptions(command: CliCommand): CliCommand {
 /** The rarely used options of a release, keyed by the heading under which `--help --all` shows them. */
 const rareOptionsByHeading: Readonly<Record<string, readonly string[]>> = {
   'Roll-out:': ['deadline', 'deadline-spread', 'before-last', 'needs'],
-  'Health and data:': ['no-check', 'health', 'drops', 'probation', 'durability', 'irreversible'],
+  'Health and data:': ['accept', 'no-check', 'health', 'drops', 'probation', 'durability', 'irreversible'],
   'Older versions:': ['supersedes', 'reads', 'from', 'narrows', 'ends', 'retire-after', 'retire-by'],
   'Programs:': [
     'had',
@@ -146,6 +148,11 @@ export function addReleaseOptions(command: CliCommand): CliCommand {
 
 export function addRepairOptions(command: CliCommand): CliCommand {
   return command
+    .option(
+      '--accept <harms>',
+      'release despite these known harms, whose names the refusal prints; signers see each harm; separate names with commas, or repeat the option',
+      (text: string, earlier?: readonly string[]) => [...(earlier ?? []), ...text.split(',').map(each => each.trim())]
+    )
     .option(
       '--supersedes <version>',
       'replace this bad version and all later versions, so that peers skip them; or "none" (default: the first version that is halted, or has failed or is inconclusive and was not resumed)',

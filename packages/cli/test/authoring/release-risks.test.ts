@@ -21,6 +21,11 @@ it.each<[string, Partial<ClassUpgrade>, Partial<Descriptor>?]>([
   ['The upgrade deletes data in comments', { drops: ['comments'] }],
   ['a peer refuses callers of version 2 and older ones', { compatible: false }],
   ['Peers stop serving version 2 after 90 d, even if callers still use it', { retirement: { quietMs: 1, notAfter } }],
+  [
+    'Accepted harm (group:north): No peer has it.',
+    {},
+    { notes: 'Faster.\n\nAccepted harm (group:north): No peer has it.' }
+  ],
   ['This release replaces version 2', {}, { supersedes: [2] }],
   ['A peer that has committed version 2 gets no upgrade', {}, { supersedes: [2], withoutUpgradeFrom: [2] }],
   ['Each peer runs the program `./shop --port {port}`', { program }],

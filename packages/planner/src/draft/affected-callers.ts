@@ -25,6 +25,7 @@ import {
   type VersionLog
 } from '@instar/formats'
 import type { PeerProgress } from '../roll-out/roll-out.js'
+import { toHarmName, type Harm } from './harms.js'
 import { createBadInputError, type SourceVersionOptions } from './inputs.js'
 import type { QuestionForAuthor } from './questions.js'
 
@@ -95,18 +96,34 @@ export function listAuthorQuestionsAboutRetiringVersions(
   return [{ text, answer: { ends: version } }]
 }
 
-/** Returns one warning for each group of callers whose calls will fail after the release, or will not reach its new code. */
+/** Returns one warning for each group of callers whose calls may fail, or will not reach the new code. It leaves out the harms. */
 export function listCallerWarnings(log: VersionLog, peers: readonly PeerWithServedVersions[]): string[] {
-  const warnings = versionEntryOf(log, log.length).descriptor.classes.flatMap(upgrade => [
+  return [...new Set(reviewCallers(log, peers).filter(each => typeof each === 'string'))]
+}
+
+/** Returns one harm for each group of known members whose calls fail because of this release. */
+export function listCallerHarms(log: VersionLog, peers: readonly PeerWithServedVersions[]): Harm[] {
+  return reviewCallers(log, peers).filter(each => typeof each !== 'string')
+}
+
+/** A harm, or the text of a warning. */
+type Remark = Harm | string
+
+function toRemark(isHarm: boolean, name: string, text: string, remedy: string): Remark {
+  return isHarm ? { name, text, remedy: [remedy] } : `${text} ${remedy}`
+}
+
+function reviewCallers(log: VersionLog, peers: readonly PeerWithServedVersions[]): Remark[] {
+  const remarks = versionEntryOf(log, log.length).descriptor.classes.flatMap(upgrade => [
     ...warnOfUndeclaredCalls(log, upgrade),
-    ...warnOfMissingTranslators(log, upgrade),
+    ...warnOfMissingTranslators(log, upgrade, peers),
     ...listCalledContracts(upgrade).flatMap(called => warnOfPartlyRetiredContract(log, upgrade, called, peers)),
     ...warnOfUnpatchedCallers(log, upgrade, peers)
   ])
   const cutOff = [...classesAtVersion(log, log.length).values()].flatMap(caller =>
-    (caller.calls ?? []).flatMap(called => warnOfCutOffCalls(log, caller, called))
+    (caller.calls ?? []).flatMap(called => warnOfCutOffCalls(log, caller, called, peers))
   )
-  return [...new Set([...cutOff, ...warnings])]
+  return [...cutOff, ...remarks]
 }
 
 /**
@@ -114,14 +131,29 @@ export function listCallerWarnings(log: VersionLog, peers: readonly PeerWithServ
  * contract while any class declares calls to it. They stop anyway at the `--retire-by` date, or when no simulation object can serve the
  * contract any more.
  */
-function warnOfCutOffCalls(log: VersionLog, caller: ClassUpgrade, called: ClassNameAndVersion): string[] {
+function warnOfCutOffCalls(
+  log: VersionLog,
+  caller: ClassUpgrade,
+  called: ClassNameAndVersion,
+  peers: readonly PeerWithServedVersions[]
+): Remark[] {
   const lineage = findClassLineage(log, called.className, called.version)
   if (lineage === undefined) return []
   const last = findLastVersionWithContract(log, called)
   const calls = `The class ${caller.newClass} calls ${describeCalledContract(called)}`
   const advice = `release a ${caller.newClass} that calls the current contract`
-  if (last < lowestServableVersion(log, lineage, log.length))
-    return [`${calls}, which peers cannot serve at version ${log.length}. These calls fail until you ${advice}.`]
+  if (last < lowestServableVersion(log, lineage, log.length)) {
+    // A release that only inherits this fault must not be refused for it.
+    const isNew = last >= lowestServableVersion(log, lineage, previousVersionOnUpgradePath(log, lineage, log.length))
+    return [
+      toRemark(
+        isNew && peersOfClass(log, caller.newClass, peers).length > 0,
+        toHarmName('calls', caller.newClass),
+        `${calls}, which peers cannot serve at version ${log.length}. These calls fail until you ${advice}.`,
+        `Add such a ${caller.newClass} to this release, or keep serving that contract with a \`past\` simulation object.`
+      )
+    ]
+  }
   for (let version = log.length; version > last; version = previousVersionOnUpgradePath(log, lineage, version)) {
     const date = findClassUpgrade(log, lineage, version)?.retirement.notAfter
     if (date !== undefined)
@@ -174,7 +206,11 @@ function warnOfUndeclaredCalls(log: VersionLog, upgrade: ClassUpgrade): string[]
  * new members must call each other during the roll-out. A trial would not detect the problem, because it ignores calls that wait or are
  * refused.
  */
-function warnOfMissingTranslators(log: VersionLog, upgrade: ClassUpgrade): string[] {
+function warnOfMissingTranslators(
+  log: VersionLog,
+  upgrade: ClassUpgrade,
+  peers: readonly PeerWithServedVersions[]
+): Remark[] {
   const { oldClass = '', newClass, compatible, future, past } = upgrade
   const start = sourceVersionOf(upgrade, log.length)
   const old = classesAtVersion(log, start).get(oldClass)
@@ -185,8 +221,15 @@ function warnOfMissingTranslators(log: VersionLog, upgrade: ClassUpgrade): strin
         isSameClass(log, className, newClass) &&
         endpoints.some(({ name, kind }) => name === mainEndpointName && kind !== 'tcp')
     )
-  const warning = (role: string, callers: string, receivers: string): string =>
-    `The members of ${newClass} call each other, but the upgrade has no \`${role}\`. During the roll-out, the calls of ${callers} members to ${receivers} ones fail. Add \`${role}: translate(…)\`, which needs no function for an unchanged method.`
+  // Old and new members meet only if there are several, and if they do not all switch at once.
+  const isMixed = peersOfClass(log, oldClass, peers).length > 1 && upgrade.schedule.strategy.type !== 'bigFlip'
+  const warning = (role: string, callers: string, receivers: string): Remark =>
+    toRemark(
+      isMixed,
+      toHarmName('translator', role),
+      `The members of ${newClass} call each other, but the upgrade has no \`${role}\`. During the roll-out, the calls of ${callers} members to ${receivers} ones fail.`,
+      `Add \`${role}: translate(…)\`, which needs no function for an unchanged method.`
+    )
   return [
     ...(future === undefined && callsItself(upgrade, log.length) ? [warning('future', 'new', 'old')] : []),
     ...(past === undefined && callsItself(old, start) ? [warning('past', 'old', 'new')] : [])

@@ -1,6 +1,7 @@
 // Decides what `instar promote` publishes: a new version with the bundles of an earlier one, for other channels (§4).
 import { listDeclaredDataLosses } from '@instar/core'
 import {
+  addAcceptedHarms,
   channelsOf,
   classesAtVersion,
   findClassLineage,
@@ -8,6 +9,7 @@ import {
   findReleasePromotedByVersion,
   findSupersedingVersion,
   joinReleaseNotes,
+  splitAcceptedHarms,
   splitReleaseNotes,
   listVersionsWithAncestors,
   newestVersionInChannel,
@@ -33,6 +35,7 @@ import {
   listServiceMembers
 } from '../roll-out/roll-out.js'
 import { createBadInputError, type PlannerContext, type ReleaseSettings, type SourceVersionOptions } from './inputs.js'
+import { listPromotedHarms } from './harms.js'
 import { runFinalDraftChecks } from './draft-release.js'
 import { draftOrThrowAllQuestions, type QuestionForAuthor } from './questions.js'
 import { listAuthorQuestionsAboutMigrationSteps, loadPublishedClassWithMigrationSteps } from './steps.js'
@@ -111,10 +114,15 @@ async function draftWithPromotedCode(
     const lineage = findClassLineage(log, name, promoted)
     return lineage === undefined ? [] : listDeclaredDataLosses(log, lineage, place.mainBase, promoted)
   })
+  const harms = listPromotedHarms(log, place.mainBase, promoted)
   const terms = {
     ...choices,
     title,
-    notes: joinReleaseNotes(choices.notes || text, source, isUnchecked),
+    notes: joinReleaseNotes(
+      addAcceptedHarms(choices.notes || splitAcceptedHarms(text).text, harms),
+      source,
+      isUnchecked
+    ),
     drops: [...drops, ...(choices.drops ?? [])],
     needs: choices.needs ?? classes[0]?.needs,
     health: choices.health ?? (changed.length > 1 ? undefined : classes[0]?.health)
