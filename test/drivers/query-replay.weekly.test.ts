@@ -63,8 +63,9 @@ async function replay({ running = good, next = good, past = '', stateBytes = 0 }
   if (!result.ok) throw result.error
   expect(JSON.stringify([reached, result])).not.toContain('hunter2')
   expect(readdirSync(join(folder, 'scratch'))).toEqual([])
-  const { skipped, findings = [] } = result.report.replay ?? { skipped: 'no replay' }
-  return skipped ?? findings.map(each => `${isBlockingFinding(each) ? 'caught' : 'named'}: ${each.result}`).join()
+  return result.report
+    .replay!.findings.map(each => `${isBlockingFinding(each) ? 'caught' : 'named'}: ${each.result}`)
+    .join()
 }
 
 const crash = 'console.error(secret); process.exit(1)'

@@ -188,8 +188,10 @@ it('catches a slow route that now hangs, although ten times its time exceed a pa
   expect(await differences({ '/a': isSlow }, { '/a': hangs }, { passMs: 8000 })).toEqual(['/a error!'])
 })
 
-it('does not count a read for which it has no time', async () => {
-  expect(await differences(three, { '/a': hangs, '/b': hangs, '/c': hangs }, { passMs: 100 })).toEqual([])
+it('has no verdict if the new release responds to nothing within a pass', async () => {
+  expect(await differences(three, { '/a': hangs, '/b': hangs, '/c': hangs }, { passMs: 100 })).toEqual([
+    ' replayUndecided!'
+  ])
 })
 
 describe.for(['authorization', 'x-api-key'])('a caller with a key in %s', name => {
@@ -316,10 +318,10 @@ it('says which routes it has left out, and why', async () => {
     (read, cause) => causes.set(read, cause)
   )
   const replay = await replayReads(baselines.slice(0, 1), await serve(site), pace, false)
-  expect(addOmittedRoutesToResult(replay, sample.reads(), causes).leftOut).toEqual([
-    { cause: 'refused', count: 1, routes: ['/b'] },
-    { cause: 'fails', count: 2, routes: ['/c', '/d'] },
-    { cause: 'late', count: 1, routes: ['/e'] }
+  expect(addOmittedRoutesToResult(replay, causes).findings.map(describeFinding)).toEqual([
+    '/e: not replayed, because the new release has stopped responding',
+    '/b: not replayed, because the login does not work on the copy',
+    '/c and /d: not replayed, because the running release fails there on the copy'
   ])
 })
 

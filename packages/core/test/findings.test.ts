@@ -6,9 +6,11 @@ import {
   acceptFindings,
   checkNames,
   createLossFinding,
+  createUntestedFinding,
   describeFindings,
   type Finding,
   isBlockingFinding,
+  isUntestedFinding,
   ruleOf
 } from '@instar/formats'
 import { fromStoredTestResults, toStoredTestResults } from '../src/index.js'
@@ -59,12 +61,29 @@ describe('the form of Instar 0.5.0', () => {
     expect(fromStoredTestResults(legacy)).toEqual(results)
   })
 
-  it.each(checkNames)('stops a release at 0.5.0 exactly if the check %s stops it here', check => {
-    const findings = [{ check, subject: 'a', result: 'b' }]
-    const { count, replay } = toStoredTestResults({ count: { ...counted, findings }, replay: { reads: 1, findings } })
-    const { stops } = ruleOf({ check })
-    expect([count?.losses.length === 1, replay?.differences[0]?.isCaught]).toEqual([stops, stops])
+  it('has the texts of what a test has left out, which do not apply when they are read alone', () => {
+    const untested = test => [createUntestedFinding(test, 'inapplicable', '', 'of this')]
+    const left = { unrehearsed: untested('rehearsal')[0], replay: { reads: 0, findings: untested('replay') } }
+    const stored = toStoredTestResults({ ...left, count: { ...counted, findings: untested('count') } })
+    expect(stored).toMatchObject({
+      skipped: 'of this',
+      replay: { skipped: 'of this', differences: [] },
+      count: { gaps: ['not counted, because of this'], losses: [] }
+    })
+    expect(fromStoredTestResults(stored).count?.findings).toEqual(untested('count'))
+    const replay = { reads: 0, skipped: 'of this', differences: [], findings: [] }
+    expect(fromStoredTestResults({ skipped: 'of this', replay })).toEqual(left)
   })
+
+  it.each(checkNames.filter(check => !isUntestedFinding({ check })))(
+    'stops a release at 0.5.0 exactly if the check %s stops it here',
+    check => {
+      const findings = [{ check, subject: 'a', result: 'b' }]
+      const { count, replay } = toStoredTestResults({ count: { ...counted, findings }, replay: { reads: 1, findings } })
+      const { stops } = ruleOf({ check })
+      expect([count?.losses.length === 1, replay?.differences[0]?.isCaught]).toEqual([stops, stops])
+    }
+  )
 
   it('is used if a later release has written a check that this one lacks', () => {
     const findings = [{ ...loss, check: 'later' } as unknown as Finding]

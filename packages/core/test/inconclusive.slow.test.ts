@@ -32,7 +32,12 @@ class World {
         untested: () => {
           if (this.rehearsal === 'passes' || this.rehearsal === 'fails') return undefined
           if (this.rehearsal === 'catches' || this.rehearsal === 'names') return replayed(this.rehearsal === 'catches')
-          return { skipped: 'the evidence', ...(this.rehearsal !== 'skipped' && { doubt: this.rehearsal }) }
+          const isSkipped = this.rehearsal === 'skipped'
+          const check = isSkipped ? 'rehearsalInapplicable' : 'rehearsalUndecided'
+          return {
+            unrehearsed: { check, subject: '', result: 'the evidence' },
+            ...(!isSkipped && { doubt: this.rehearsal })
+          }
         },
         switch: ({ steps }) => {
           const { unstartable } = this
@@ -157,7 +162,7 @@ type Row = readonly [title: string, end: string, ...events: Event[]]
 const ofRehearsals: readonly Row[] = [
   ['passes', 'committed', release()],
   ['fails only with the new release', 'failed', rehearsals('fails'), release()],
-  ['is skipped for a known reason', 'committed', rehearsals('skipped'), release()],
+  ['does not apply', 'committed', rehearsals('skipped'), release()],
   ['fails with both releases', 'waiting inconclusive', ...bothFail, anHour, restart],
   ['writes outside its folder', 'waiting inconclusive', rehearsals('writesOutside'), release()],
   ['ignores --health off', 'waiting inconclusive', rehearsals('bothFail'), release({ health: { off: true } })],
@@ -189,7 +194,7 @@ const ofRehearsals: readonly Row[] = [
   ['catches, and gets a repair', 'committed', ...caught, rehearsals('passes'), releaseRepair],
   ['passes at a later try', 'committed', ...bothFail, rehearsals('passes')],
   ['fails at a later try', 'failed', ...bothFail, rehearsals('fails')],
-  ['is skipped at a later try', 'waiting inconclusive', ...bothFail, rehearsals('skipped')],
+  ['does not apply at a later try', 'committed', ...bothFail, rehearsals('skipped')],
   ['is approved', 'committed', ...bothFail, approve, restart],
   ['is approved with --now', 'committed', ...bothFail, order('goNow')],
   [

@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest'
 import {
   type ClassUpgrade,
   createLossFinding,
+  createUntestedFinding,
   type DataCount,
   type DataLoss,
   type Descriptor,
@@ -125,8 +126,16 @@ describe('a loss (R28)', () => {
   it.each<[string, Partial<StateRehearsalSummary>, number]>([
     ['is cleared by a whole count without it', { count: counting() }, 2],
     ['is cleared by a count with only a warning', { count: counting({ ...comments, kind: 'emptiedCells' }) }, 2],
-    ['outlasts a count with a new gap', { count: { ...counting(), gaps: ['the time ran out'] } }, 1],
-    ['outlasts a skipped rehearsal', { skipped: 'the copy is torn' }, 1]
+    [
+      'outlasts a count with a new omission',
+      { count: { ...counting(), findings: [createUntestedFinding('count', 'inapplicable', 'db', 'it is down')] } },
+      1
+    ],
+    [
+      'outlasts a skipped rehearsal',
+      { unrehearsed: createUntestedFinding('rehearsal', 'inapplicable', '', 'it has no sandbox') },
+      1
+    ]
   ])('%s', (_, result, running) => {
     const { settle, rehearseAgain } = release()
     settle()

@@ -31,7 +31,11 @@ const faults: Record<string, Fault> = {
   'a test load': { faults: { rehearse: () => output } },
   'a rehearsal': { faults: { rehearseState: () => fails } },
   'a rehearsal that cannot run': { faults: { rehearseState: () => ({ ...fails, transient: true }) } },
-  'an inconclusive rehearsal': { faults: { untested: () => ({ skipped: output, doubt: 'bothFail' }) } },
+  'an inconclusive rehearsal': {
+    faults: {
+      untested: () => ({ unrehearsed: { check: 'rehearsalUndecided', subject: '', result: output }, doubt: 'bothFail' })
+    }
+  },
   'an upgrade': { faults: { switch: plan => (plan.object.version === 2 ? { ...fails, stage } : undefined) } },
   'every start': {
     faults: { switch: (_, attempt) => (attempt > 1 ? { ...fails, stage, restored: false } : undefined) }

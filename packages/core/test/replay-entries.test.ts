@@ -119,11 +119,16 @@ it('predicts no pause from a sample', () => {
   expect(peer.reasonOf(2)).not.toContain('calls will wait')
 })
 
-it('upgrades after three replays that could not run, and reports the cause', () => {
+it('asks its operator after three replays that could not run, and reports the cause', () => {
   const { simulation, peer, release } = start({ isDiskFull: true })
   release()
+  simulation.run(() => peer.announced?.versions.some(each => each.doubt !== undefined) === true)
+  expect(peer.state.running).toBe(1)
+  peer.input({ fact: 'operator', word: 'approve', version: 2 })
   simulation.run(() => peer.isSettledAt(2))
-  expect(findLastReplay(peer.state)?.skipped).toBe('3 attempts failed: the disk is full')
+  expect(findLastReplay(peer.state)?.findings).toMatchObject([
+    { check: 'replayUndecided', result: expect.stringMatching(/failed: the disk is full$/), acceptedBy: 'approval' }
+  ])
 })
 
 it.each([

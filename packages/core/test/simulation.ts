@@ -137,7 +137,7 @@ export interface SimulationOptions {
     /** Makes a rehearsal end without a failure, but also without a successful test of the program. Returns the fields that explain why. */
     readonly untested?: (
       peer: SimulatedPeer
-    ) => Pick<StateRehearsalSummary, 'skipped' | 'doubt' | 'replay' | 'count'> | undefined
+    ) => Pick<StateRehearsalSummary, 'unrehearsed' | 'doubt' | 'replay' | 'count'> | undefined
     /** Gives every class a `readEntry` function. */
     readonly hasReadEntry?: true
     /** Returns the failures that the test of a lossless rollback (old, new, then old version) finds. Default: none. */

@@ -114,7 +114,10 @@ it.for(['holds it', 'is asked', 'has an inconclusive result'])(
   how => {
     const untested = ({ state }: Simulation['peers'][number]) =>
       how === 'has an inconclusive result' && state.versions.get(2)?.phase === 'waiting'
-        ? ({ doubt: 'bothFail', skipped: 'no start' } as const)
+        ? ({
+            doubt: 'bothFail',
+            unrehearsed: { check: 'rehearsalUndecided', subject: '', result: 'no start' }
+          } as const)
         : undefined
     const { peer, release, order, runs } = start({ faults: { untested } }, asProgram)
     if (how === 'holds it') peer.input({ fact: 'operator', word: 'hold', version: 2 })

@@ -112,7 +112,7 @@ function isUndecided(finding: Finding): boolean {
   return ruleOf(finding).kind === 'undecided'
 }
 
-/** If the new result has not tested the subject of an earlier failure, keeps that finding and the earlier totals. */
+/** If the new result has not tested the subject of an earlier failure, keeps that finding, with the earlier totals and omissions. */
 function keepUntestedFindings<Result extends { readonly findings: readonly Finding[] }>(
   next: Result | undefined,
   last: Result | undefined,
@@ -123,7 +123,9 @@ function keepUntestedFindings<Result extends { readonly findings: readonly Findi
     each =>
       ruleOf(each).kind === 'failure' && !wasTested(each) && !next.findings.some(other => isSameFinding(each, other))
   )
-  return untested.length === 0 ? next : { ...last, findings: sortFindings([...next.findings, ...untested]) }
+  if (untested.length === 0) return next
+  const found = next.findings.filter(each => !isUntestedFinding(each))
+  return { ...last, findings: sortFindings([...found, ...untested, ...last.findings.filter(isUntestedFinding)]) }
 }
 
 /**

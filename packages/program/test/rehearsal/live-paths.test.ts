@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { beforeAll, expect, it } from 'vitest'
-import { estimateMissingSocketLikelihood } from '../../src/rehearsal/live-paths.js'
+import { mayNeedLiveSocket } from '../../src/rehearsal/live-paths.js'
 
 let folder: string
 beforeAll(async () => {
@@ -13,16 +13,14 @@ beforeAll(async () => {
 })
 
 it.for([
-  ['run', 'Connection refused', 'likely'],
-  ['run/a/pipe', 'ENXIO', 'likely'],
-  ['run', 'exit code 1', 'possible'],
-  ['huge', 'Connection refused', 'possible'],
-  ['huge', 'a timeout', 'possible'],
-  ['huge', 'exit code 1', 'none'],
-  ['small', 'Connection refused', 'none'],
-  ['small', 'a timeout', 'none']
-] as const)('R23: with the mount %s and %s, the need for a live socket is %s', async ([path, message, need]) => {
-  expect(
-    await estimateMissingSocketLikelihood([join(folder, path)], { message, isTimeout: message === 'a timeout' }, 3)
-  ).toBe(need)
+  ['run', 'Connection refused', true],
+  ['run/a/pipe', 'ENXIO', true],
+  ['run', 'exit code 1', true],
+  ['huge', 'Connection refused', true],
+  ['huge', 'a timeout', true],
+  ['huge', 'exit code 1', false],
+  ['small', 'Connection refused', false],
+  ['small', 'a timeout', false]
+] as const)('R23: with the mount %s and %s, a live socket may be needed: %s', async ([path, message, need]) => {
+  expect(await mayNeedLiveSocket([join(folder, path)], { message, isTimeout: message === 'a timeout' }, 3)).toBe(need)
 })

@@ -17,7 +17,7 @@ it(
   async () => {
     const { result, runner } = await rehearse(['{node}', '-e', agree])
     expect(result).toMatchObject({ ok: true, report: { files: 2 } })
-    expect(result).not.toHaveProperty('report.skipped')
+    expect(result).not.toHaveProperty('report.unrehearsed')
     expect(await runner.check()).toBeUndefined()
   }
 )
@@ -33,21 +33,18 @@ it.for([
   ])
 })
 
-it.for([
-  ['skipped', '', undefined],
-  ['inconclusive', ".on('error', () => process.exit(1))", 'writesOutside']
-])(
-  'R23: a migration that needs a mounted socket does not reach it, and is %s',
+it(
+  'R23: a migration that needs a mounted socket does not reach it, and has no verdict',
   needs('bubblewrap'),
-  async ([, handler, doubt]) => {
+  async () => {
     const folder = await mkdtemp(join(tmpdir(), 'instar-mount-'))
     const server = createServer(socket => socket.end()).listen(join(folder, 'db'))
     onTestFinished(() => once(server.close(), 'close').then(() => rm(folder, { recursive: true })))
     const values = { 'mount.db': `${folder}/db:/run/db` }
-    const { result } = await rehearse(['{node}', '-e', `net.connect('/run/db')${handler}`], { values })
-    expect(result.ok && [result.report.skipped, result.report.doubt]).toEqual([
+    const { result } = await rehearse(['{node}', '-e', `net.connect('/run/db')`], { values })
+    expect(result.ok && [result.report.unrehearsed?.result, result.report.doubt]).toEqual([
       expect.stringContaining("without the machine's sockets"),
-      doubt
+      'writesOutside'
     ])
   }
 )
@@ -59,6 +56,6 @@ it.for([
   const { result } = await rehearse(['{node}', '-e', code!])
   expect(result).toMatchObject({
     ok: true,
-    report: { doubt: 'noNetwork', skipped: expect.stringMatching(/needs the network.*exit code 1/) as unknown }
+    report: { doubt: 'noNetwork', unrehearsed: { result: expect.stringMatching(/needs the network.*exit code 1/) } }
   })
 })

@@ -38,7 +38,7 @@ it(
     const isReady = 'test -e $0/uploads/c && test -z "$INSTAR_REHEARSAL" -o -e $0/job'
     const program = { run: ['sh', '-c', beginJob, '{data}'], ready: ['sh', '-c', isReady, '{data}'] }
     const { result } = await rehearse(['test', '!', '-e', '{data}/job'], { program, counts: { declared: [] } })
-    expect(result.ok ? result.report.skipped : result.error.message).toBeUndefined()
+    expect(result.ok ? result.report.unrehearsed : result.error.message).toBeUndefined()
   }
 )
 

@@ -21,7 +21,8 @@ import {
   resolveHealthPolicy,
   serviceTraitsOf,
   stripFullStop,
-  type SwitchStage
+  type SwitchStage,
+  versionEntryOf
 } from '@instar/formats'
 import { findCodeGateWait } from '../../gates/all-gates.js'
 import { findBusyProgramWait } from '../../gates/schedule-gate.js'
@@ -307,8 +308,12 @@ function judgeRehearsal(context: StepContext, progress: VersionProgress, rehears
   if (last !== undefined && unrehearsed !== undefined && hasRehearsalFoundRegression(progress))
     return recordRehearsalResult(context, progress, { ...last, ...omitUndefined({ count: merged.count }) })
   const hasFailed = listFindings(merged).some(isOpenFailure)
-  const isApproved =
-    isCheckWaivedByOperator(progress, 'rehearsal') || (doubt !== undefined && doubt === state.isolationCauses)
+  // A revert waits only if its own program has not started.
+  const isExcused =
+    doubt === undefined
+      ? versionEntryOf(state.log, version).descriptor.reverts !== undefined
+      : doubt === state.isolationCauses
+  const isApproved = isExcused || isCheckWaivedByOperator(progress, 'rehearsal')
   const results = isApproved && !hasFailed ? acceptTestResults(merged, 'approval') : merged
   const undecided = hasFailed ? undefined : explainBlockingFindings(results)
   if (undecided !== undefined) {
