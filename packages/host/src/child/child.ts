@@ -340,9 +340,9 @@ process.on(
         onStage = report
         return rehearsal.run(counts)
       },
-      replayEntries: sample => {
+      replayEntries: (sample, { report }) => {
         invariant(rehearsal !== undefined, 'only the process of a rehearsal replays entries')
-        return rehearsal.replay(sample)
+        return rehearsal.replay(sample, report)
       },
       listPreservedResults: version => runtime?.listPreservedResults(version) ?? [],
       drain: async deadlineMs => ({ cut: (await runtime?.drain(deadlineMs))?.cut ?? 0 }),

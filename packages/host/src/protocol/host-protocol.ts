@@ -66,7 +66,7 @@ export interface HostRequests {
   /** Runs all transforms on a copy of the state. */
   rehearse: Request<DataCountRequest | undefined, TransformRehearsalResult, SwitchStageReport>
   /** Passes a sample of the entries of a copy of the state to the new version's `readEntry`, the author's check of a stored entry. */
-  replayEntries: Request<StateSampleLimits, EntryReplayResult & Pick<TransformRehearsalResult, 'stateVersion'>>
+  replayEntries: Request<StateSampleLimits, EntryReplayResult & Pick<TransformRehearsalResult, 'stateVersion'>, number>
   /** Lists the methods whose results the upgrade step to the given version must preserve. */
   listPreservedResults: Request<number, readonly PreservedResult[]>
   /** Refuses new calls and waits for running calls. Interrupts calls that are still running after the given number of milliseconds. */

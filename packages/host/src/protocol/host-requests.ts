@@ -32,6 +32,8 @@ interface HostRequestOptions<N extends Name> {
   /** A verb phrase that describes the request in error messages, such as "load its code" in "did not load its code". */
   readonly task: string
   readonly timeoutMs: number
+  /** Set if each report of progress grants the whole timeout again. */
+  readonly restartsOnProgress?: true
   /** The error code if the request times out. Default: HostFailed. */
   readonly late?: ErrorCode
   /** The error code if the process ends before it responds. Default HostFailed. */
@@ -101,7 +103,11 @@ export class HostRequestClient {
       grace = setTimeout(() => fail('Stopped', `did not ${task}, because that was cancelled`), graceMs)
     }
     const onEnd = (how: string): void => fail(ended, `ended before it could ${task}: ${how}`, { how })
-    this.#pending.set(id, { resolve, reject, onProgress, ended: onEnd })
+    const report = (progress: Progress<N>): void => {
+      if (options.restartsOnProgress) timer.refresh()
+      onProgress?.(progress)
+    }
+    this.#pending.set(id, { resolve, reject, onProgress: report, ended: onEnd })
     if (this.#exitDescription === undefined) send({ id, ask: request, argument })
     else onEnd(this.#exitDescription)
     if (signal?.aborted === true) cancel()

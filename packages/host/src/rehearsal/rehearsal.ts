@@ -139,7 +139,7 @@ export function rehearseOnStateCopy(init: StateRehearsalInit): Promise<StateRehe
 }
 
 /** Limits for the sample of entries, so that a large state does not delay an urgent patch. */
-const sampleLimits: StateSampleLimits = { entriesMax: 20_000, bytesMax: 16 * 1024 * 1024, durationMsMax: 5000 }
+const sampleLimits: StateSampleLimits = { entriesMax: 20_000, bytesMax: 16 * 1024 * 1024 }
 
 /**
  * Passes a sample of the real state's entries to the new version's `readEntry`, the author's check of a stored entry. This happens in a

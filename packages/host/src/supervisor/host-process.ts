@@ -347,7 +347,8 @@ export class HostProcess {
   replayEntries(sample: StateSampleLimits, signal: AbortSignal): Promise<HostRequests['replayEntries']['answer']> {
     return this.#control.request('replayEntries', sample, {
       task: 'read the stored entries',
-      timeoutMs: Math.min(noTimeoutMs, this.#openMs + sample.durationMsMax),
+      timeoutMs: this.#openMs,
+      restartsOnProgress: true,
       signal
     })
   }

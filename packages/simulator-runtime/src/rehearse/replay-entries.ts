@@ -15,7 +15,6 @@ import { sampleStateEntries } from './sample-entries.js'
 export interface StateSampleLimits {
   readonly entriesMax: number
   readonly bytesMax: number
-  readonly durationMsMax: number
 }
 
 /** The result of passing stored entries to the `readEntry` functions of new code. */
@@ -26,6 +25,7 @@ export interface EntryReplayResult {
 }
 
 const namedEntriesMax = 3
+const entriesPerReport = 32
 
 interface EntryReplayInit {
   readonly db: StateDatabase
@@ -38,6 +38,8 @@ interface EntryReplayInit {
   readonly loadRunning: () => Promise<LoadedCode>
   /** If set, only a sample of the entries is replayed. */
   readonly sample?: StateSampleLimits | undefined
+  /** Receives the number of entries so far. */
+  readonly onProgress?: ((entries: number) => void) | undefined
 }
 
 /**
@@ -45,9 +47,8 @@ interface EntryReplayInit {
  * entry that the running code also rejects does not count as a failure.
  */
 export async function replayStoredEntries(init: EntryReplayInit): Promise<EntryReplayResult> {
-  const { db, spaces, code, loadRunning, sample } = init
-  const { entriesMax = Infinity, bytesMax = Infinity, durationMsMax = Infinity } = sample ?? {}
-  const endMs = performance.now() + durationMsMax
+  const { db, spaces, code, loadRunning, sample, onProgress } = init
+  const { entriesMax = Infinity, bytesMax = Infinity } = sample ?? {}
   const readers = [...mapKeySpacesToCode(spaces, code)].filter(([, facade]) => facade.readEntry !== undefined)
   const ranges = readers.map(([space]) => toPrefixKeyRange(toKeySpacePrefix(space)))
   let [readCount, bytes] = [0, 0]
@@ -56,9 +57,8 @@ export async function replayStoredEntries(init: EntryReplayInit): Promise<EntryR
   for await (const part of (sample === undefined ? listInOrder : sampleStateEntries)(db, ranges)) {
     const [space = '', facade] = readers.find(([each]) => part[0]?.[0].startsWith(toKeySpacePrefix(each))) ?? []
     for (const [key, value] of part) {
-      if (readCount >= entriesMax || bytes >= bytesMax || performance.now() > endMs)
-        return { readCount, ...omitUndefined({ refused }) }
-      readCount++
+      if (readCount >= entriesMax || bytes >= bytesMax) return { readCount, ...omitUndefined({ refused }) }
+      if (++readCount % entriesPerReport === 0) onProgress?.(readCount)
       bytes += key.length + value.length
       const entry = new LazyStateEntry(stripKeySpacePrefix(key), value)
       const error = await validateEntry(facade, entry)

@@ -127,18 +127,33 @@ export class TransformRehearsal {
    * Checks that the new code can read a sample of the existing entries; see `replayStoredEntries`. It runs no upgrade.
    * @throws InstarError BundleLoadFailed, DiskFull, StateDamaged, Stopped
    */
-  replay(sample: StateSampleLimits): Promise<EntryReplayResult & Pick<TransformRehearsalResult, 'stateVersion'>> {
+  replay(
+    sample: StateSampleLimits,
+    onProgress?: (entries: number) => void
+  ): Promise<EntryReplayResult & Pick<TransformRehearsalResult, 'stateVersion'>> {
     return this.#withCopy(async (db, meta) => ({
-      ...(await this.#replayOn(db, meta, sample)),
+      ...(await this.#replayOn(db, meta, sample, onProgress)),
       stateVersion: meta.current
     }))
   }
 
-  #replayOn(db: ConvertingDatabase, { spaces }: StateMeta, sample?: StateSampleLimits): Promise<EntryReplayResult> {
+  #replayOn(
+    db: ConvertingDatabase,
+    { spaces }: StateMeta,
+    sample?: StateSampleLimits,
+    onProgress?: (entries: number) => void
+  ): Promise<EntryReplayResult> {
     const { running, load } = this.#init
     const code = this.#code
     invariant(code !== undefined && running !== undefined, 'a replay has the new code and the running plan')
-    return replayStoredEntries({ db, spaces, code, loadRunning: () => loadHostPlanCode(running, load), sample })
+    return replayStoredEntries({
+      db,
+      spaces,
+      code,
+      loadRunning: () => loadHostPlanCode(running, load),
+      sample,
+      onProgress
+    })
   }
 
   async #withCopy<T>(work: (db: ConvertingDatabase, meta: StateMeta) => Promise<T>): Promise<T> {

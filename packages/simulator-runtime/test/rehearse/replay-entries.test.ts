@@ -20,7 +20,7 @@ class Store {
   }
 }
 
-const unlimited = { entriesMax: Infinity, bytesMax: Infinity, durationMsMax: Infinity }
+const unlimited = { entriesMax: Infinity, bytesMax: Infinity }
 const numbered = (prefix: string, length: number): string[] => Array.from({ length }, (_, i) => `${prefix}${i}`)
 const refusing =
   (pattern: RegExp): ReadEntry =>
@@ -71,9 +71,11 @@ describe('a replay of stored entries', () => {
     expect((await rehearsal.replay(unlimited)).refused?.count).toBe(1)
   })
 
-  it('leaves out the entries for which it has no time', async () => {
-    const rehearsal = await (await start(['a'], patch(refusing(/a/)))).rehearse(2)
-    expect(await rehearsal.replay({ ...unlimited, durationMsMax: -1 })).toEqual({ readCount: 0, stateVersion: 1 })
+  it('reports its progress, so that slow code gets more time', async () => {
+    const keys = Array.from({ length: 70 }, (_, i) => `key${i}`)
+    const [rehearsal, reports] = [await (await start(keys, patch(refusing(/x/)))).rehearse(2), []]
+    await rehearsal.replay(unlimited, entries => reports.push(entries))
+    expect(reports).toEqual([32, 64])
   })
 })
 
@@ -97,7 +99,7 @@ describe('a sample of the state', () => {
     expect((await rehearsal.replay({ ...unlimited, entriesMax: 200 })).refused?.keys).toEqual(['"settings"'])
   })
 
-  it.each([{ entriesMax: 20 }, { bytesMax: 100 }, { durationMsMax: 0 }])('ends at the limit %o', async limit => {
+  it.each([{ entriesMax: 20 }, { bytesMax: 100 }])('ends at the limit %o', async limit => {
     const object = await start(numbered('', 300), patch(refusing(/a/)))
     const { readCount } = await (await object.rehearse(2)).replay({ ...unlimited, ...limit })
     expect(readCount).toBeLessThanOrEqual(32)
