@@ -5,7 +5,7 @@ import { messageOf } from '@instar/formats'
 import {
   compileCollections,
   encodeStoredValue,
-  findUndeclaredLoss,
+  findLossInStoredValue,
   formatFirstIssue,
   LazyStateEntry,
   type ByteKey,
@@ -255,7 +255,8 @@ export class StateConverter {
         step,
         source,
         subject: `${part === 'key' ? 'the key of ' : ''}the entry ${formatValueShort(formatEntryKey(stored))}`,
-        findLoss: (before, after) => findUndeclaredLoss(pair[part], before, after),
+        findLoss: (before, after) =>
+          findLossInStoredValue(pair[part], before, after, () => (part === 'key' ? before : decodeJsonValue(bytes))),
         async validate(side, value) {
           // A rollback fits an invalid result of `down` to the old type, and sets the original aside.
           if (direction === 'down') return value

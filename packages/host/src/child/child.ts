@@ -344,6 +344,10 @@ process.on(
         invariant(rehearsal !== undefined, 'only the process of a rehearsal replays entries')
         return rehearsal.replay(sample, report)
       },
+      backfill: () => {
+        invariant(rehearsal !== undefined, 'only the process of a rehearsal fills in values')
+        return rehearsal.backfill()
+      },
       listPreservedResults: version => runtime?.listPreservedResults(version) ?? [],
       drain: async deadlineMs => ({ cut: (await runtime?.drain(deadlineMs))?.cut ?? 0 }),
       close,

@@ -67,6 +67,8 @@ export interface HostRequests {
   rehearse: Request<DataCountRequest | undefined, TransformRehearsalResult, SwitchStageReport>
   /** Passes a sample of the entries of a copy of the state to the new version's `readEntry`, the author's check of a stored entry. */
   replayEntries: Request<StateSampleLimits, EntryReplayResult & Pick<TransformRehearsalResult, 'stateVersion'>, number>
+  /** Stores the values that a derived upgrade fills in, on a copy of the state. Responds with the number of changed entries. */
+  backfill: Request<void, number>
   /** Lists the methods whose results the upgrade step to the given version must preserve. */
   listPreservedResults: Request<number, readonly PreservedResult[]>
   /** Refuses new calls and waits for running calls. Interrupts calls that are still running after the given number of milliseconds. */

@@ -23,6 +23,7 @@ import {
 import { startCpuMeter } from '@instar/sandbox'
 import type { FacadeDescription } from '@instar/simulator-runtime/peer'
 import type { HostProcess } from '../supervisor/host-process.js'
+import { replayWithBackfillControl } from './backfill-control.js'
 import {
   copyStateToFolder,
   toCallableHost,
@@ -74,7 +75,13 @@ export async function replayQueriesAndExtendReport(
     replay: { ...replay, sampled: queries.length, ...(report.replay && { entries: report.replay.reads }) }
   })
   const result = await rehearseInScratchFolder({ scratch: () => scratch, log }, init, async (folder, signal) =>
-    withReplay(await replayOnCopy({ ...init, signal }, folder))
+    withReplay(
+      await replayWithBackfillControl(
+        queries,
+        (some, isBackfilled) => replayOnCopy({ ...init, queries: some, signal }, folder, isBackfilled),
+        signal
+      )
+    )
   )
   if (result.ok)
     return { ok: true, report: { ...result.report, elapsedMs: report.elapsedMs + result.report.elapsedMs } }
@@ -88,12 +95,14 @@ export async function replayQueriesAndExtendReport(
   return { ...result, transient: true }
 }
 
-async function replayOnCopy(init: QueryReplayInit, folder: string): Promise<ReplayResult> {
+async function replayOnCopy(init: QueryReplayInit, folder: string, isBackfilled: boolean): Promise<ReplayResult> {
   const { serving, plan, queries, signal } = init
   const pace = { ...defaultReplayTiming, settleMs, signal }
   const copy = { folder, replayAtMs: Date.now() }
   const onFreshCopy = async <T>(work: (target: ReplayTarget) => Promise<T>): Promise<T> => {
     await copyStateToFolder(folder, init)
+    if (isBackfilled && (await withHostOnStateCopy(init, folder, host => host.backfill(signal))) === 0)
+      throw new Error('the upgrade fills in no value')
     init.onProgress({ stage: 'replaying recent requests' })
     return withMutedHost({ ...init, plan: serving }, copy, 'running', host => work(toReplayTarget(host)))
   }

@@ -373,6 +373,12 @@ export class HostProcess {
     })
   }
 
+  /** See `TransformRehearsal.backfill`. @throws InstarError */
+  backfill(signal: AbortSignal): Promise<number> {
+    const timeoutMs = Math.min(noTimeoutMs, this.#openMs + 2 * this.#plan.limits.transformMs)
+    return this.#control.request('backfill', undefined, { task: 'fill in values', timeoutMs, signal })
+  }
+
   /** See `HostRuntime.listPreservedResults`. @throws InstarError HostFailed */
   listPreservedResults(version: number): Promise<readonly PreservedResult[]> {
     return this.#control.request('listPreservedResults', version, { task: 'list its methods', timeoutMs: this.#openMs })

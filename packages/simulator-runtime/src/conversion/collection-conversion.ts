@@ -89,7 +89,8 @@ export class CollectionConversion {
     if (this.#keepsBytes) return assertNoProblem(next.findProblem(key, bytes) ?? this.#findNewInstability(bytes))
     const { issues } = validateNow(next.definition.key, old.decodeKey(key))
     assertNoProblem(issues && `\`up\` gives an invalid key (${formatFirstIssue(issues)})`)
-    const converted = convertAndVerify({ part: 'value', link: this.#link, ...this.#converters }, old.decodeValue(bytes))
+    const converters = { part: 'value', link: this.#link, ...this.#converters } as const
+    const converted = convertAndVerify(converters, old.decodeValue(bytes), () => decodeStoredValue(bytes))
     if (!this.#hasAuthorCode && next.defaults.computedFields.length === 0) return
     const read = this.#toNewForm(this.#observeUp(old.decodeValue(bytes)))
     assertNoProblem(next.describeMissingComputedDefault(read))

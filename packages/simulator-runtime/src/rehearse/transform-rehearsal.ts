@@ -23,6 +23,7 @@ import {
   type RollbackRehearsalResult,
   type StateBeforeUpgrade
 } from './rehearse-rollback.js'
+import { backfillOldState } from './backfill-state.js'
 import { describeBuiltTwin } from './built-twin.js'
 import { countDataLostByTransform } from './count-entries.js'
 import {
@@ -135,6 +136,19 @@ export class TransformRehearsal {
       ...(await this.#replayOn(db, meta, sample, onProgress)),
       stateVersion: meta.current
     }))
+  }
+
+  /**
+   * Stores the values that the first step would fill in, and runs no upgrade. Returns the number of changed entries.
+   * @throws InstarError BundleLoadFailed, DiskFull, StateDamaged, Stopped
+   */
+  backfill(): Promise<number> {
+    const { plan, signal } = this.#init
+    return this.#withCopy(async (db, meta) => {
+      const step = plan.steps.find(each => each.from >= meta.current && each.transform !== 'none')
+      const code = step && this.#code?.steps.get(step.to)
+      return code === undefined ? 0 : backfillOldState(db, meta, code, signal)
+    })
   }
 
   #replayOn(

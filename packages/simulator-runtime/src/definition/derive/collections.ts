@@ -6,6 +6,7 @@ import type { Contract } from '../../contract/contract.js'
 import type { CollectionChange, CollectionChangeStates } from '../change.js'
 import type { CollectionDefinitions } from '../collection.js'
 import type { MappedEntry } from '../twin.js'
+import { addFilledParts, omitUnstoredParts } from './backfill.js'
 import { ConverterCompiler, identityConverter, type ConversionDirection, type ConverterPair } from './converters.js'
 import {
   compareTopLevelTypes,
@@ -15,11 +16,11 @@ import {
 } from './differences.js'
 import { resolveNameInNewVersion, type OldAndNew, type ShapeLink, type ShapeLinker } from './link.js'
 import { convertWithLookups, type QueryRunner } from './lookups.js'
-import { findUndeclaredLoss } from './losses.js'
+import { findLossInStoredValue } from './losses.js'
 import { inspectContract, type ContractShape } from './shapes/inspect.js'
 import type { ValidatorShape } from './shapes/shape.js'
 import { keepUndeclaredFields } from './undeclared-fields.js'
-import { findPathOfDifference, formatFirstIssue, validateNow } from './values.js'
+import { findPathOfDifference, findPathOfLostValue, formatFirstIssue, validateNow } from './values.js'
 
 /** The author's options for the collections of a derived upgrade. */
 export interface DerivedCollectionOptions {
@@ -140,7 +141,7 @@ export class CollectionConverter {
     const original = viewOf(states.oldCollections, name).decode(entry)
     if (pair === undefined) await this.#byHand[name]?.up?.(...original, this.#toStates(states))
     else {
-      const converted = await convertWithLookups(() => this.#upAndVerify(pair, original), runQuery)
+      const converted = await convertWithLookups(() => this.#upAndVerify(pair, original, entry), runQuery)
       await viewOf(states.newCollections, pair.new).put(...converted)
     }
     return 'nothing'
@@ -163,6 +164,20 @@ export class CollectionConverter {
     return findPathOfDifference(original, restored) === undefined ? 'nothing' : 'setAside'
   }
 
+  /** Stores the values that `up` fills in, in the old entry itself. Returns whether readers see a change. */
+  async backfill(entry: MappedEntry, oldCollections: object, runQuery: QueryRunner): Promise<boolean> {
+    const pair = this.#pairs.find(each => each.old === entry.sublevel[0])
+    if (pair === undefined || this.compile(pair.value).up === identityConverter) return false
+    const view = viewOf(oldCollections, pair.old)
+    const [key, value] = view.decode(entry)
+    const roundTrip = () => this.#convertAndParse(pair, 'down', this.#convertAndParse(pair, 'up', [key, value]))
+    const [, restored] = await convertWithLookups(roundTrip, runQuery)
+    const filled = addFilledParts(omitUnstoredParts(value, entry.value), restored)
+    if (findPathOfLostValue(filled, value) === undefined) return false
+    await view.put(key, filled)
+    return true
+  }
+
   /** Whether a conversion leads to this collection of the new version, or from it. */
   coversNewCollection(name: string): boolean {
     return this.#pairs.some(each => each.new === name) || this.#byHand[name]?.down !== undefined
@@ -178,9 +193,11 @@ export class CollectionConverter {
     return pair.old === pair.new && links.every(link => this.#converters.compile(link).up === identityConverter)
   }
 
-  #upAndVerify(pair: CollectionPair, original: Entry): Entry {
+  #upAndVerify(pair: CollectionPair, original: Entry, entry: MappedEntry): Entry {
     return entryParts.map((part, i) =>
-      convertAndVerify({ part, link: pair[part], ...this.compile(pair[part]) }, original[i])
+      convertAndVerify({ part, link: pair[part], ...this.compile(pair[part]) }, original[i], () =>
+        part === 'key' ? original[i] : entry.value
+      )
     ) as Entry
   }
 
@@ -209,11 +226,17 @@ export interface EntryPartConverters extends ConverterPair {
 
 /**
  * Converts an old key or value, and returns it as the new version would read it.
- * @throws TypeError if a result is invalid, or if `down` does not restore the original
+ * @param readStored returns the original without the defaults that a read fills in
+ * @throws TypeError if a result is invalid, or if `down` does not restore the stored parts of the original
  */
-export function convertAndVerify(converters: EntryPartConverters, original: unknown): unknown {
+export function convertAndVerify(
+  converters: EntryPartConverters,
+  original: unknown,
+  readStored: () => unknown
+): unknown {
   const converted = convertAndParse(converters, 'up', original)
-  const lost = findUndeclaredLoss(converters.link, original, convertAndParse(converters, 'down', converted))
+  const restored = convertAndParse(converters, 'down', converted)
+  const lost = findLossInStoredValue(converters.link, original, restored, readStored)
   if (lost === undefined) return converted
   throw new TypeError(
     `\`down\` does not restore ${converters.part}${lost} (correct the change, or declare this with \`loses\`)`

@@ -50,7 +50,14 @@ import {
   type ValidatorShape
 } from './shapes/shape.js'
 import { createUntypedDataRules, describeDataLostInRollback, linkStoredTypes, type StoredTypeLookup } from './stored.js'
-import { deriveEntriesTransform, deriveReverseTransform, findUncoveredName, type ConvertedClass } from './transform.js'
+import {
+  deriveBackfill,
+  deriveEntriesTransform,
+  deriveReverseTransform,
+  findUncoveredName,
+  type ConvertedClass,
+  type EntryBackfill
+} from './transform.js'
 
 export { listCollectionTypes, pairCollections, toCollectionContract } from './collections.js'
 export { draftGapName, draftUpgradeOptions, type DraftedVersion } from './draft.js'
@@ -73,6 +80,8 @@ export interface DerivedUpgradeMetadata {
   readonly compileStored?: (link: ShapeLink) => ConverterPair
   /** Returns the name that `stored` or `unchanged` needs for an old entry that no option covers. Absent whenever `collections` is. */
   readonly findUncoveredName?: (entry: MappedEntry) => string | undefined
+  /** Absent without a derived transform, and if the bundle contains the authoring functions of Instar 0.6.0 or older. */
+  readonly backfill?: EntryBackfill
   /** Runs the converters of this upgrade. Each bundle has its own copy of that function. Absent in a bundle of Instar 0.5.0. */
   readonly convertWithLookups?: typeof convertWithLookups
   /** The old fields that the author drops on purpose. */
@@ -158,7 +167,8 @@ export function deriveUpgrade(
     findStored: init.findStored,
     collections: pairs,
     compileStored: (link: ShapeLink) => init.collections.compile(link),
-    findUncoveredName: (entry: MappedEntry) => findUncoveredName(init, entry)
+    findUncoveredName: (entry: MappedEntry) => findUncoveredName(init, entry),
+    backfill: deriveBackfill(init)
   }
   return {
     ...derived,

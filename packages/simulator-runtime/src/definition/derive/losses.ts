@@ -1,10 +1,12 @@
 // Compares an old value with the result of `up` and then `down`. Peers and `instar upgrade check` share these rules:
 //
-// - Filling in an absent value is no loss. That includes `null`, if the new type no longer accepts it in that place.
+// - Filling in an absent value is no loss. That includes `null`, if the new type no longer accepts it in that place. A default that
+//   only a read shows is absent too.
 // - A `change(…)` can declare a loss with `loses` or `removed`. The declaration covers only the fields that it names, or else the one value
 //   that the change converts.
 
 import type { Change } from '../change.js'
+import { omitUnstoredParts } from './backfill.js'
 import { findKeptParts, findPathOfDroppedPart } from './kept-parts.js'
 import { listLinksRecursively, type OldAndNew, type ShapeLink } from './link.js'
 import { listShapesRecursively, listUnionOptions, type ValidatorShape } from './shapes/shape.js'
@@ -52,6 +54,20 @@ export function createArgumentComparison(link: ShapeLink): ArgumentComparison {
 /** Returns the path of the first part of `original` that `restored` lacks. Ignores the losses that a `change(…)` declares. */
 export function findUndeclaredLoss(link: ShapeLink, original: unknown, restored: unknown): string | undefined {
   return findLostPart([link], original, restored, listDeclaredLosses)
+}
+
+/**
+ * Like {@link findUndeclaredLoss}, for a value that was read from a collection.
+ * @param readStored returns that value without its defaults. It is called only if the two values differ
+ */
+export function findLossInStoredValue(
+  link: ShapeLink,
+  read: unknown,
+  restored: unknown,
+  readStored: () => unknown
+): string | undefined {
+  if (findUndeclaredLoss(link, read, restored) === undefined) return undefined
+  return findUndeclaredLoss(link, omitUnstoredParts(read, readStored()), restored)
 }
 
 /** Returns the author's descriptions of the data that a `change(…)` drops on purpose. */

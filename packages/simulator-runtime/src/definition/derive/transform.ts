@@ -6,11 +6,13 @@ import type { ClassDefinition } from '../define-class.js'
 import type { EntriesTransform } from '../entries.js'
 import type { ReverseEntries } from '../reverse.js'
 import type { MappedEntry, MappingReads, MappingWrites } from '../twin.js'
+import { addFilledParts } from './backfill.js'
 import type { CollectionConverter } from './collections.js'
 import { toEntryPath } from './data-names.js'
 import type { OldAndNew } from './link.js'
-import type { QueryRunner } from './lookups.js'
+import { convertWithLookups, type QueryRunner } from './lookups.js'
 import { convertStoredEntry, revertStoredEntry, type UntypedDataRules } from './stored.js'
+import { findPathOfLostValue } from './values.js'
 
 /** The parts of a class that a derived transform needs. The old class has none of them if the author has passed only its contract. */
 export type ConvertedClass = Partial<Pick<ClassDefinition, 'collections' | 'implementation'>>
@@ -70,6 +72,35 @@ export function deriveReverseTransform(init: DerivedTransformInit): ReverseEntri
       if (reverted === undefined) return putEntry(states.oldState, entry)
       if (reverted.json !== undefined) await putEntry(states.oldState, entry, reverted.json)
       if (!reverted.isRecoverable) await putEntry(states.aside, entry)
+    }
+  }
+}
+
+/** Stores the values that `up` fills in, in the old entry itself. Resolves with whether readers see a change, and never rejects. */
+export type EntryBackfill = (
+  entry: MappedEntry,
+  states: { readonly oldState: MappingReads & MappingWrites; readonly oldCollections: object }
+) => Promise<boolean>
+
+/** Returns the function with which the replay prepares its control. */
+export function deriveBackfill(init: DerivedTransformInit): EntryBackfill {
+  return async (entry, { oldState, oldCollections }) => {
+    const runQuery = createQueryRunner(init, 'old', oldState, oldCollections)
+    try {
+      if (isInCollection(entry, init.classes.old))
+        return await init.collections.backfill(entry, oldCollections, runQuery)
+      const type = init.findStored(entry)
+      if (type === undefined || type.up === type.down) return false
+      const filled = addFilledParts(
+        entry.value,
+        await convertWithLookups(() => type.down(type.up(entry.value)), runQuery)
+      )
+      if (findPathOfLostValue(filled, entry.value) === undefined) return false
+      await putEntry(oldState, entry, JSON.stringify(filled))
+      return true
+    } catch {
+      // The old version cannot hold the filled entry, for example because of a unique index. It then keeps the original.
+      return false
     }
   }
 }
