@@ -315,11 +315,16 @@ export {
   stripFullStop
 } from './format.js'
 export {
+  chooseSampleSize,
+  type ColumnHead,
   type ColumnProfile,
+  ColumnProfiler,
+  hashRange,
+  hashText,
   isPrefix,
+  plainPattern,
   prefixPattern,
-  profileLimits,
-  selectTablesToProfile
+  profileLimits
 } from './health/column-profile.js'
 export {
   createLossFinding,
@@ -329,11 +334,11 @@ export {
   describeCountedData,
   isDeclaredLoss,
   listUndeclaredLosses,
-  nameSuggestsTemporaryData,
   validateDeclaredLosses
 } from './health/data-count.js'
 export { type DeclaredRows, formatDeclaredRows, listDeclaredRows } from './health/declared-rows.js'
-export { backupPath, compareInventories, isInGap } from './health/find-losses.js'
+export { compareInventories } from './health/find-losses.js'
+export { limitFindings } from './health/finding-limits.js'
 export {
   acceptances,
   acceptFindings,
@@ -351,13 +356,15 @@ export {
   ruleOf,
   sortFindings
 } from './health/findings.js'
-export type {
-  ColumnInventory,
-  DatabaseInventory,
-  DataInventory,
-  FileFingerprint,
-  InventoryGap,
-  TableInventory
+export {
+  type ColumnInventory,
+  type DatabaseInventory,
+  type DataInventory,
+  type FileDigest,
+  type FileFingerprint,
+  type InventoryGap,
+  isInGap,
+  type TableInventory
 } from './health/inventory.js'
 export {
   type DeclaredHealthPolicy,
@@ -367,6 +374,7 @@ export {
   resolveHealthPolicy,
   validateHealthPolicy
 } from './health/policy.js'
+export { backupPath, nameSuggestsTemporaryData } from './health/temporary-data.js'
 export {
   type CalledContract,
   type CollectionCatalog,

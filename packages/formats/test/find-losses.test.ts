@@ -1,60 +1,89 @@
-import { describeFinding, nameSuggestsTemporaryData } from '../src/index.js'
+// packages/program/test/count/migrations.ts has the cases of moved and converted values, which run on real databases.
+
 import { describe, expect, it } from 'vitest'
-import { compareInventories } from '../src/health/find-losses.js'
-import type { DataInventory, TableInventory } from '../src/health/inventory.js'
+import {
+  ColumnProfiler,
+  compareInventories,
+  describeFinding,
+  hashText,
+  isBlockingFinding,
+  listUndeclaredLosses,
+  nameSuggestsTemporaryData,
+  validateDeclaredLosses,
+  type DataInventory
+} from '../src/index.js'
 
-type Tables = Record<string, number | Partial<TableInventory>>
+const range = (length, from = 0) => Array.from({ length }, (_, i) => from + i)
+const texts = (word, length, from = 0) => range(length, from).map(i => `${word} ${i}`)
 
-function databases(all: Record<string, Tables>, ...gaps: string[]): DataInventory {
-  const toTable = ([name, table]: [string, Tables[string]]) => ({
-    name,
-    rows: 100,
-    parents: [],
-    columns: [],
-    ...(typeof table === 'number' ? { rows: table } : table)
+/** A table is a number of rows, or the values of its columns. */
+function toTable([name, content]) {
+  if (typeof content === 'number') return { name, rows: content, parents: [], columns: [] }
+  const columns = Object.entries(content).map(([name, values]) => {
+    const profiler = new ColumnProfiler()
+    for (const each of values) profiler.add(`${each}`)
+    return { name, ...profiler.finish() }
   })
+  return { name, rows: Math.max(...columns.map(each => each.filled)), parents: [], columns }
+}
+
+function databases(all, gaps = {}): DataInventory {
   return {
     databases: Object.entries(all).map(([name, tables]) => ({ name, tables: Object.entries(tables).map(toTable) })),
     folders: new Map(),
-    gaps: gaps.map(name => ({ name, cause: 'the time ran out' }))
+    gaps: Object.entries(gaps).map(([name, kind]) => ({ name, kind, cause: 'of a fault' }))
   }
 }
 
-const app = (tables: Tables) => databases({ 'data/app.db': tables })
-const folders = (files: Record<string, number>) => ({ ...databases({}), folders: new Map(Object.entries(files)) })
-const email = (filled: number, varies = true) => ({ columns: [{ name: 'email', filled, varies }] })
-const alike = (rows: number) => ({ rows, ...email(rows) })
-const child = (rows: number, parent = 'posts') => ({ rows, parents: [parent] })
-const shards = (files: number) => Object.fromEntries([1, 2, 3, 4, 5, 6].map(each => [`data/uploads/${each}`, files]))
+const app = tables => databases({ 'data/app.db': tables })
+const posts = (length, from = 0) => ({ title: texts('post', length, from) })
+const folders = files => ({ ...databases({}), folders: new Map(Object.entries(files)) })
+const shards = files => Object.fromEntries(range(6).map(each => [`data/uploads/${each}`, files]))
 
-function listLosses(before: DataInventory, after: DataInventory, ...declared: string[]): string[] {
-  return compareInventories(before, after, { declared }).findings.map(describeFinding)
+/** The content of each file is its name. */
+function files(all): DataInventory {
+  const toDigests = names => names.map(name => range(3).map(() => hashText(name)))
+  return {
+    ...folders(Object.fromEntries(Object.entries(all).map(([path, names]) => [path, names.length]))),
+    digests: new Map(Object.entries(all).map(([path, names]) => [path, toDigests(names)]))
+  }
+}
+
+function listFindings(before, after, ...declared) {
+  const { findings } = compareInventories(before, after, { declared })
+  return findings.map(each => (isBlockingFinding(each) ? '' : `(${each.check}) `) + describeFinding(each))
 }
 
 describe('the count (R28)', () => {
-  it.each<[string, DataInventory, DataInventory, string]>([
-    ['an emptied table', app({ comments: 1204 }), app({ comments: 0 }), 'comments: 1,204 rows before, 0 after'],
-    ['exactly a tenth of the rows', app({ posts: 100 }), app({ Posts: 90 }), 'posts: 100 rows before, 90 after'],
-    [
-      'a loss in the database of a job board',
-      databases({ 'db/jobs': { ads: 9 } }),
-      databases({}),
-      'ads: 9 rows before, 0 after'
-    ],
-    [
-      'a cascade beside a new table with one row',
-      app({ posts: 200, comments: child(20) }),
-      app({ posts: 199, settings: 1, comments: child(0) }),
-      'comments: 20 rows before, 0 after'
-    ],
-    [
-      'a column of NULLs beside a new table with one row',
-      app({ users: email(100) }),
-      app({ users: { ...email(0), rows: 99 }, settings: 1 }),
-      'users.email: 100 filled cells before, 0 after'
-    ],
+  it.each([
+    ['one row', app({ posts: 1204 }), app({ Posts: 1203 }), 'posts: 1,204 rows before, 1,203 after'],
+    ['a small dropped table', app({ a: 999, b: 1 }), app({ a: 999 }), 'b: 1 row before, 0 after'],
     ['a deleted database', app({ posts: 1, empty: 0 }), databases({}), 'posts: 1 row before, 0 after'],
-    ['half of all rows in a dropped table', app({ a: 50, b: 50 }), app({ a: 50 }), 'b: 50 rows before, 0 after'],
+    ['emptied tokens', app({ api_tokens: 9 }), app({ api_tokens: 0 }), 'api_tokens: 9 rows before, 0 after'],
+    [
+      'a table beside a new one of its size',
+      app({ posts: posts(9) }),
+      app({ tags: { title: texts('tag', 9) } }),
+      'posts: 9 rows before, 0 after'
+    ],
+    [
+      'a table of numbers beside a new one with the same ids',
+      app({ votes: { id: range(50), score: range(50).map(i => i % 5) } }),
+      app({ plans: { id: range(50), price: range(50, 900) } }),
+      'votes: 50 rows before, 0 after'
+    ],
+    [
+      'rows of which only the ids are kept',
+      app({ posts: { id: range(100), ...posts(100) } }),
+      app({ posts: { id: range(60), ...posts(60) }, tombstones: { id: range(40, 60) } }),
+      'posts: 100 rows before, 60 after'
+    ],
+    [
+      'the table that falls short in a merge',
+      app({ pages: posts(50, 100), posts: posts(100) }),
+      app({ articles: posts(141) }),
+      'pages: 50 rows before, 41 after'
+    ],
     [
       'a new database beside the old one',
       app({ posts: 7 }),
@@ -63,69 +92,21 @@ describe('the count (R28)', () => {
     ],
     [
       'a wipe after a backup',
-      app({ posts: 7 }),
-      databases({ 'data/app.db.bak': { posts: 7 }, 'data/app.db': { posts: 0 } }),
+      app({ posts: posts(7) }),
+      databases({ 'data/app.db.bak': { posts: posts(7) }, 'data/app.db': { posts: 0 } }),
       'posts: 7 rows before, 0 after'
     ],
     [
-      'a cascade from a renamed table',
-      app({ posts: 50, comments: child(50), users: 999 }),
-      app({ articles: 50, comments: child(0, 'articles'), users: 999 }),
-      'comments: 50 rows before, 0 after'
-    ],
-    [
-      'a cascade from a table whose rows have all moved',
-      app({ posts: 50, comments: child(20) }),
-      app({ posts: 0, articles: 50, comments: child(0) }),
-      'comments: 20 rows before, 0 after'
-    ],
-    [
-      'a column of NULLs, although a new table has as many rows',
-      app({ users: email(100) }),
-      app({ users: email(0), profiles: 100 }),
-      'users.email: 100 filled cells before, 0 after'
-    ],
-    [
       'a reset column',
-      app({ users: email(10) }),
-      app({ users: email(10, false) }),
-      'users.email: 10 filled cells varied before, and are all equal after'
-    ],
-    [
-      'a loss beside a table that grows by as many rows, without profiles',
-      app({ users: { ...email(5), rows: 5 }, roles: 0 }),
-      app({ users: 0, roles: { ...email(5), rows: 5 } }),
-      'users: 5 rows before, 0 after'
-    ],
-    [
-      '99 rows beside a large table that gains 99',
-      app({ a: alike(99), b: alike(20_000) }),
-      app({ a: alike(0), b: alike(20_099) }),
-      'a: 99 rows before, 0 after'
-    ],
-    [
-      '100 rows beside a large table with other columns that gains 100',
-      app({ a: alike(100), b: 20_000 }),
-      app({ a: alike(0), b: 20_100 }),
-      'a: 100 rows before, 0 after'
-    ],
-    [
-      'two tables that lose as many rows as one table gains',
-      app({ a: alike(100), b: alike(100), c: alike(20_000) }),
-      app({ a: alike(0), b: alike(0), c: alike(20_100) }),
-      'b: 100 rows before, 0 after'
+      app({ posts: posts(10) }),
+      app({ posts: { title: range(10).fill('untitled') } }),
+      'posts.title: 10 filled cells varied before, and are all equal after'
     ],
     [
       'one table in two databases',
       databases({ a: { posts: 5 }, b: { posts: 6 } }),
       databases({ a: { posts: 1 }, b: { posts: 0 } }),
       'posts: 11 rows before, 1 after'
-    ],
-    [
-      'a loss beside a gap',
-      databases({ a: { posts: 5 }, ab: { users: 6 } }),
-      databases({}, 'a'),
-      'users: 6 rows before, 0 after'
     ],
     [
       'deleted uploads',
@@ -140,71 +121,135 @@ describe('the count (R28)', () => {
       folders({ 'data/a': 5, 'data/b': 999 }),
       folders({ 'data/b': 999 }),
       'data/a: 5 files before, 0 after'
+    ],
+    [
+      'files beside as many new ones',
+      files({ 'data/a': texts('a', 5) }),
+      files({ 'data/b': texts('b', 5) }),
+      'data/a: 5 files before, 0 after'
     ]
-  ])('finds %s', (_, before, after, loss) => {
-    expect(listLosses(before, after)).toEqual([loss])
+  ])('stops at %s', (_, before, after, loss) => {
+    expect(listFindings(before, after)).toEqual([loss])
   })
 
-  it.each<[string, DataInventory, DataInventory]>([
-    ['under a tenth of the rows', app({ posts: 100 }), app({ posts: 91 })],
-    ['a renamed table', app({ posts: 100 }), app({ articles: 100 })],
-    ['a table that is split in two', app({ posts: 100 }), app({ pages: 30, articles: 70 })],
-    ['rows that move to two new tables', app({ posts: 100 }), app({ posts: 50, pages: 30, drafts: 20 })],
+  it.each([
+    ['a renamed table', app({ posts: posts(100) }), app({ articles: posts(100) })],
+    ['a renamed table that gains rows', app({ posts: posts(2000) }), app({ articles: posts(2001) })],
     [
-      '100 rows that move into a large table',
-      app({ a: alike(100), b: alike(20_000) }),
-      app({ a: alike(0), b: alike(20_100) })
+      'rows that move to two new tables',
+      app({ posts: posts(100) }),
+      app({ posts: posts(50), pages: posts(30, 50), drafts: posts(20, 80) })
     ],
-    ['a column that moves to a new table', app({ users: email(80) }), app({ users: email(0), addresses: email(80) })],
     [
-      'a deleted backup',
-      databases({ 'data/app.db': { posts: 9 }, 'data/app.db.bak': { posts: 9 } }),
-      app({ posts: 9 })
+      'two small tables that join a large one',
+      app({ a: posts(2), b: posts(3, 2), c: posts(20_000, 5) }),
+      app({ c: posts(20_005) })
     ],
-    ['a dropped column', app({ users: email(80) }), app({ users: 100 })],
-    ['a dropped table with under half of all rows', app({ a: 51, b: 50 }), app({ a: 51 })],
-    ['nine cells that become equal', app({ users: email(9) }), app({ users: email(9, false) })],
-    ['purged sessions and jobs', app({ posts: 1, user_sessions: 900, jobs: 5 }), app({ posts: 1, jobs: 0 })],
     [
-      'tombstones, whose children and grandchildren go',
-      app({ posts: 100, comments: child(20), likes: child(9, 'comments') }),
-      app({ posts: 60, tombstones: 40, comments: child(5), likes: child(1, 'comments') })
+      'a column that fills one with a default',
+      app({ posts: { ...posts(20), name: range(20).fill('none') } }),
+      app({ posts: { name: texts('post', 20) } })
     ],
+    ['nine cells that become equal', app({ posts: posts(9) }), app({ posts: { title: range(9).fill('untitled') } })],
     [
       'the moved databases of two tenants',
       databases({ a: { posts: 5 }, b: { posts: 60 } }),
       databases({ 'new/a': { posts: 5 }, 'new/b': { posts: 60 } })
     ],
-    ['a count that has failed', app({ posts: 100 }), databases({}, '')],
-    ['rows that may have moved to an uncounted server', app({ posts: 100 }), databases({}, 'db')],
-    ['a folder of two files', folders({ data: 2 }), folders({})],
-    ['moved files, and one deleted file', folders({ data: 1, 'data/a': 50 }), folders({ 'media/b': 50 })]
+    [
+      'the database of a new tenant',
+      databases({ a: { posts: 5 }, b: { posts: 6 } }),
+      databases({ a: { posts: 5 }, b: { posts: 6 }, c: { posts: 0 } })
+    ],
+    [
+      'a further database with one namesake',
+      app({ meta: 5, posts: 5 }),
+      databases({ 'data/app.db': { meta: 5, posts: 5 }, other: { meta: 1 } })
+    ],
+    [
+      'rows that move to an archive',
+      app({ posts: posts(9) }),
+      databases({ 'data/app.db': { posts: posts(5) }, archive: { posts: posts(4, 5) } })
+    ],
+    ['moved files without digests', folders({ 'data/a': 50 }), folders({ 'media/b': 50 })],
+    [
+      'files that move along a chain of folders',
+      files({ a: texts('a', 5), b: texts('b', 5) }),
+      files({ b: texts('a', 5), c: texts('b', 5) })
+    ]
   ])('passes %s', (_, before, after) => {
-    expect(listLosses(before, after)).toEqual([])
+    expect(listFindings(before, after)).toEqual([])
   })
 
-  it('blames no other table for the rows of a declared one', () => {
-    const losses = listLosses(app({ events: 900, posts: 10 }), app({ pages: 4, articles: 7 }), 'events')
-    expect(losses).toEqual(['events: 900 rows before, 0 after'])
+  it.each([
+    ['sessions', app({ user_sessions: 900 }), app({}), '(temporaryData) user_sessions: 900 rows before, 0 after'],
+    [
+      'the table of a migration tool',
+      app({ django_migrations: 9 }),
+      app({ django_migrations: 2 }),
+      '(temporaryData) django_migrations: 9 rows before, 2 after'
+    ],
+    [
+      'a deleted backup',
+      databases({ 'data/app.db': { posts: 9 }, 'data/app.db.bak': { posts: 8 } }),
+      app({ posts: 9 }),
+      '(temporaryData) posts: 8 rows before, 0 after'
+    ],
+    ['cached files', folders({ 'data/cache': 9 }), folders({}), '(temporaryData) data/cache: 9 files before, 0 after'],
+    [
+      'a few files',
+      folders({ 'data/a': 100 }),
+      folders({ 'data/a': 99 }),
+      '(fewFiles) data/a: 100 files before, 99 after'
+    ],
+    [
+      'the assets of an old version',
+      files({ 'ui/1.0': texts('a', 5) }),
+      files({ 'ui/2.0': texts('b', 6) }),
+      '(replacedData) ui/1.0: 5 files before, 0 after, replaced by ui/2.0'
+    ]
+  ])('only reports %s', (_, before, after, warning) => {
+    expect(listFindings(before, after)).toEqual([warning])
+  })
+
+  it.each([
+    [undefined, 'unreadable', ['unreadable']],
+    [undefined, 'undecided', ['countUndecided']],
+    [undefined, 'inapplicable', ['countInapplicable']],
+    ['unreadable', 'unreadable', ['countInapplicable']],
+    ['unreadable', undefined, ['countInapplicable']],
+    ['inapplicable', 'undecided', ['countInapplicable']],
+    ['undecided', 'unreadable', ['countUndecided', 'countInapplicable']]
+  ])('judges a database that is %s before and %s after', (before, after, checks) => {
+    const count = kind => (kind === undefined ? databases({ a: { posts: 5 } }) : databases({}, { a: kind }))
+    const { findings, counted } = compareInventories(count(before), count(after), { declared: [] })
+    expect([findings.map(each => each.check), counted.rows]).toEqual([checks, 0])
+  })
+
+  it('finds a loss beside a part that it has not counted', () => {
+    expect(
+      listFindings(databases({ a: { posts: 5 }, ab: { users: 6 } }), databases({}, { a: 'inapplicable' }))
+    ).toEqual(['users: 6 rows before, 0 after', '(countInapplicable) a: not counted, because of a fault'])
   })
 
   it('lists an undeclared loss before the declared ones', () => {
-    const losses = listLosses(folders({ 'data/thumbs': 900, data: 4 }), folders({}), 'data/thumbs')
+    const losses = listFindings(folders({ 'data/thumbs': 900, data: 4 }), folders({}), 'data/thumbs')
     expect(losses).toEqual(['data: 4 files before, 0 after', 'data/thumbs: 900 files before, 0 after'])
   })
 
-  it('reports only the data that it has compared, and names each gap once', () => {
-    const before = databases({ a: { posts: 5, sessions: 3 }, b: { users: 6 } }, 'c')
-    expect(compareInventories(before, databases({ a: { posts: 5 } }, 'b', 'c'), { declared: [] })).toEqual({
-      counted: { tables: 1, rows: 5, files: 0 },
-      gaps: ['c was not counted, because the time ran out', 'b was not counted, because the time ran out'],
-      findings: []
-    })
+  it('names 500 losses so that one release can declare them all', () => {
+    const names = ['users', ...range(499).map(i => `stats_${i}`)]
+    const [before, after] = [app(Object.fromEntries([...names, 'a'].map(name => [name, 5]))), app({})]
+    const { findings } = compareInventories(before, after, { declared: ['a'] })
+    const declared = findings.map(each => each.subject)
+    expect(declared).toContain('users')
+    expect(validateDeclaredLosses(declared)).toBeUndefined()
+    expect(listUndeclaredLosses(compareInventories(before, after, { declared }), { declared })).toEqual([])
   })
 
-  it('skips short words only as whole words', () => {
-    const transient = ['objectcache', 'mw_job', 'ActivityLogs', 'data/tmp/a', 'search_indexes', 'log2']
-    const lasting = ['blog_posts', 'catalog', 'logins', 'blocks', 'templates', 'data/logos']
-    expect([...transient, ...lasting].filter(nameSuggestsTemporaryData)).toEqual(transient)
+  it('recognises temporary data only by whole words', () => {
+    const temporary = ['page_cache', 'UserSessions', 'data/tmp/a', 'data/.cache', 'temp2']
+    const lasting = ['api_tokens', 'audit_log', 'jobs', 'geocaches', 'possessions', 'templates', 'bird_migrations']
+    expect([...temporary, ...lasting].filter(nameSuggestsTemporaryData)).toEqual(temporary)
   })
 })

@@ -12,8 +12,8 @@ import {
 } from '@instar/simulator-runtime/codec'
 import { parseResponseBody } from '../../../packages/driver/dist/replay/response-summary.js'
 import { parseCounterOutputLine } from '../../../packages/program/dist/count/counter-output.js'
+import { parseColumnHeads, parseScans, planScans } from '../../../packages/program/dist/count/server-profiles.js'
 import {
-  parseColumnProfiles,
   parseDatabaseNames,
   parseTableCatalog,
   parseTableCounts
@@ -145,20 +145,24 @@ const databaseClientOutput: Decoder = {
     'program:parseTableCatalog',
     'program:parseTableCounts',
     'program:parseDatabaseNames',
-    'program:parseColumnProfiles'
+    'program:parseColumnHeads',
+    'program:parseScans',
+    'program:parseLines'
   ],
   seeds: [
     '["shop"]\n',
     '["table","","a"]\n["column","","a","b","text"]\n["parent","","a","","c"]\n',
     '[3,2,1]\n',
-    '[3,2,1]\n["a_","2"]\n'
+    '[3,2,1,0]\n["a_","2"]\n',
+    '[0,6,1,5]\n'
   ].map(each => Buffer.from(each)),
   decode: bytes => {
     const text = Buffer.from(bytes).toString()
-    const counts = parseTableCounts(text, [
-      { schema: '', name: 'a', columns: [{ name: 'b', kind: 'text' }], parents: [], declared: [] }
-    ])
-    return counts ?? parseTableCatalog(text, []) ?? parseDatabaseNames(text) ?? parseColumnProfiles(text)
+    const table = { schema: '', name: 'a', columns: [{ name: 'b', kind: 'text' }], keys: [], parents: [], declared: [] }
+    const head = { cells: 1, distinct: 1, commonest: 1, plain: 0, prefixes: [] }
+    const scanned = parseScans(text, planScans([{ ...table.columns[0], table, filled: 1 }], [head], 8))
+    const counts = parseTableCounts(text, [table])
+    return counts ?? parseTableCatalog(text, []) ?? parseDatabaseNames(text) ?? parseColumnHeads(text) ?? scanned
   },
   isRead: result => result !== undefined
 }

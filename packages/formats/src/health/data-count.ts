@@ -2,19 +2,24 @@
 // defines the request and the result.
 
 import * as z from 'zod'
+import { toOneLine } from '../codec/printable.js'
 import { formatSize } from '../format.js'
 import { declaredRowsPattern } from './declared-rows.js'
 import { acceptFindings, isBlockingFinding, type Finding } from './findings.js'
 
 /** Data that existed in the copy of the state before the migration, and is missing afterwards. */
 export interface DataLoss {
-  readonly kind: 'database' | 'entries' | 'rows' | 'files' | 'cells' | 'variety' | 'emptiedCells'
+  readonly kind: 'database' | 'entries' | 'rows' | 'files' | 'cells' | 'variety' | 'fewFiles'
   /** The name under which the authors can declare the loss, such as `comments`, `users.email` or `data/uploads`. */
   readonly name: string
   /** The number of entries, rows, files or filled cells before the migration. If a whole database is lost, its size in bytes. */
   readonly before: number
   readonly after: number
   readonly hint?: string | undefined
+  /** Set for a cache, sessions or temporary data, whose loss is only reported. */
+  readonly isTemporary?: boolean | undefined
+  /** The names of the data that holds a copy or a conversion. Such a loss is only reported. */
+  readonly replacedBy?: readonly string[] | undefined
 }
 
 /** The result of counting the data before and after a migration. */
@@ -32,6 +37,9 @@ export interface DataCountRequest {
   readonly declared: readonly string[]
 }
 
+/** The most names that one release can declare. */
+export const declaredLossesMax = 200
+
 /**
  * The names of the data that a release drops on purpose. A name cannot be just `*`, because that would allow every loss, including ones
  * that the author has never reviewed.
@@ -39,7 +47,7 @@ export interface DataCountRequest {
 export const declaredLossesSchema = z
   .array(z.string().regex(/^[^*\p{Cc}]{1,200}\*?$/u))
   .min(1)
-  .max(200)
+  .max(declaredLossesMax)
 
 /** Validates `drops`, the list of data that an upgrade removes on purpose. Returns an error message, or undefined if the list is valid. */
 export function validateDeclaredLosses(drops: unknown): string | undefined {
@@ -69,14 +77,18 @@ export function listUndeclaredLosses(count: DataCount | undefined, request: Data
 }
 
 /** Converts a loss to a finding, whose result is a text such as `1,204 rows before, 0 after`. */
-export function createLossFinding({ kind, name, before, after, hint }: DataLoss): Finding {
+export function createLossFinding({ kind, name, before, after, hint, isTemporary, replacedBy }: DataLoss): Finding {
   const result =
     kind === 'database'
       ? `a database of ${formatSize(before)} stays behind with the old image`
       : kind === 'variety'
         ? `${describeAmount(before, 'cells')} varied before, and are all equal after`
-        : `${describeAmount(before, kind === 'emptiedCells' ? 'cells' : kind)} before, ${groupDigits(after)} after`
-  return { check: kind, subject: name, result, amounts: { before, after }, ...(hint !== undefined && { hint }) }
+        : `${describeAmount(before, kind === 'fewFiles' ? 'files' : kind)} before, ${groupDigits(after)} after`
+  const found = { subject: name, result, amounts: { before, after } }
+  if (isTemporary === true) return { check: 'temporaryData', ...found }
+  if (replacedBy === undefined) return { check: kind, ...found, ...(hint !== undefined && { hint }) }
+  const successors = replacedBy.slice(0, 3).map(toDisplayName).join(' and ')
+  return { check: 'replacedData', ...found, result: `${result}, replaced by ${successors}` }
 }
 
 /** Returns a text such as `3 tables, 1,204 rows, 12 files`, or `nothing`. */
@@ -95,13 +107,7 @@ function groupDigits(amount: number): string {
   return String(amount).replace(/\B(?=(\d{3})+$)/g, ',')
 }
 
-/**
- * Whether the name of a table, a path or a collection suggests temporary data, such as sessions or caches. Correct releases often purge
- * such data.
- */
-export function nameSuggestsTemporaryData(name: string): boolean {
-  const words = name.replace(/([a-z\d])([A-Z])/g, '$1 $2').toLowerCase()
-  return /session|cache|queue|token|migration|(?<![a-z])((job|lock|log|tmp|temp)s?|index(es)?|indices)(?![a-z])/.test(
-    words
-  )
+/** Returns the name of a table or a path as findings show it, and as the authors declare it. */
+export function toDisplayName(name: string): string {
+  return toOneLine(name).slice(0, 200)
 }

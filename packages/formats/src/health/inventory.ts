@@ -6,14 +6,19 @@ import type { ColumnProfile } from './column-profile.js'
 /** The counts of rows and files in a copy of a program's data. Each path begins with `data` or the name of a volume, as in `data/uploads`. */
 export interface DataInventory {
   readonly databases: readonly DatabaseInventory[]
-  /** The number of files directly in each folder, by path. A database's own files and all transient paths are left out. */
+  /** The number of files directly in each folder, by path. A database's own files are left out. */
   readonly folders: ReadonlyMap<string, number>
+  /** The digests of those files, by the folder's path. A file may lack its digest. */
+  readonly digests?: ReadonlyMap<string, readonly FileDigest[]>
   /** The fingerprints of the files in some of the folders, by the folder's path. */
   readonly fingerprints?: ReadonlyMap<string, readonly FileFingerprint[]>
   /** The files that the release has held open for writing; see `listOpenFiles`. */
   readonly openFiles?: readonly string[]
   readonly gaps: readonly InventoryGap[]
 }
+
+/** The hashes by which the count follows a file to another folder: of its name, of that name without extensions, and of its content. */
+export type FileDigest = readonly [name: number, stem: number, content: number]
 
 /** Identifies the content of a file, without revealing it. */
 export interface FileFingerprint {
@@ -56,6 +61,8 @@ export interface ColumnInventory {
   readonly filled: number
   /** Whether the filled cells contain at least two different values. */
   readonly varies: boolean
+  /** Set if the column belongs to the table's primary key. */
+  readonly isKey?: boolean | undefined
   readonly profile?: ColumnProfile | undefined
 }
 
@@ -68,4 +75,16 @@ export interface InventoryGap {
   readonly name: string
   /** The reason, as a clause that follows the word "because". It never quotes the output of a command (R23). */
   readonly cause: string
+  /**
+   * A part is `unreadable` if its own state is the cause, as with a damaged file. That is a loss if the part was readable before the
+   * migration. A part is `inapplicable` if Instar cannot count such data, and `undecided` if the count has not finished.
+   */
+  readonly kind: 'unreadable' | 'inapplicable' | 'undecided'
+  /** What the operator can do about an undecided part. */
+  readonly remedy?: string | undefined
+}
+
+/** Whether a table or folder lies in a part of the data that was not counted. */
+export function isInGap(path: string, gaps: ReadonlyArray<Pick<InventoryGap, 'name'>>): boolean {
+  return gaps.some(({ name }) => name === '' || path === name || path.startsWith(`${name}/`))
 }

@@ -11,23 +11,23 @@ const prefixesMax = 3
 const unmatchedMax = 3
 
 /**
- * Describes the prefixes that nine tenths of a table's lost rows share, with the narrowest option that declares them. Returns undefined
+ * Describes the prefixes that all lost rows of a table share, with the narrowest option that declares them. Returns undefined
  * unless that option would let the release pass, and would still protect some rows.
  */
 export function describeLostRows(old: TableInventory, next: TableInventory): string | undefined {
-  if (old.rows > profileLimits.rows) return undefined
+  if (old.rows > profileLimits.cells) return undefined
   const lost = old.rows - next.rows
   const [best] = old.columns
     .map(column => findShrunkPrefixes(column, next))
-    .filter(({ covered, gone }) => gone <= lost && 10 * gone >= 9 * lost && 10 * (lost - gone) < old.rows - covered)
+    .filter(({ covered, gone }) => gone > 0 && gone === lost && covered < old.rows)
     .sort((a, b) => a.covered - b.covered || a.prefixes.length - b.prefixes.length)
   if (best === undefined) return undefined
-  const { column, prefixes, covered, gone } = best
+  const { column, prefixes, covered } = best
   const names = prefixes.map(prefix => formatDeclaredRows({ table: old.name, column, prefix })).join()
   // The service chooses the names of its tables and columns, and the operator may paste the option into a shell.
   if (!/^[\w.]+$/.test(`${old.name}.${column}`)) return undefined
   return (
-    `In ${gone === lost ? 'all' : `${gone} of the`} ${lost} lost rows of ${old.name}, ${column} begins with ${prefixes.join(' or ')}. ` +
+    `In all ${lost} lost rows of ${old.name}, ${column} begins with ${prefixes.join(' or ')}. ` +
     `If the ${covered} rows of that kind may go, release again with --drops '${names}'.`
   )
 }

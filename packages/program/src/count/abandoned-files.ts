@@ -6,28 +6,40 @@
 
 import { createHash } from 'node:crypto'
 import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs'
-import { backupPath, isInGap, toOneLine, type DataInventory, type FileFingerprint, type Finding } from '@instar/formats'
-import { countNonDatabaseFiles } from './database-files.js'
+import {
+  backupPath,
+  isInGap,
+  nameSuggestsTemporaryData,
+  toOneLine,
+  type DataInventory,
+  type FileFingerprint,
+  type Finding
+} from '@instar/formats'
 
 /** The limits that keep the fingerprints cheap. A tiny file, such as a version number, proves neither a copy nor a loss. */
 export const fingerprintLimits = { files: 2000, filesPerFolder: 40, bytesMin: 16, bytesMax: 64 * 1024 }
-const findingsMax = 20
 
 /** Matches code, pages and media. Programs unpack such files for each version or plug-in. */
 const assetName =
   /\.(html?|css|[cm]?js|ts|map|wasm|so|jar|class|pyc?|lua|md|svg|png|jpe?g|gif|webp|ico|woff2?|ttf|mp[34])$|^(package\.json|LICENSE|README)/i
+
+/** Matches logs, locks and search indexes. They hold no settings, so a program may begin new ones elsewhere. */
+const rebuiltName = /(?<![a-z])(logs?|locks?|index(es)?|indices)(?![a-z])/i
 
 /**
  * Takes the fingerprints of those files of one folder that may hold settings, and subtracts their number from `budget`. Runs only in the
  * counter, because it reads the service's files. Returns undefined if the folder is left out.
  */
 export function takeFingerprints(
+  folder: string,
   files: ReadonlyArray<{ readonly name: string; readonly path: Buffer }>,
   budget: { filesLeft: number }
 ): FileFingerprint[] | undefined {
-  if (files.length > fingerprintLimits.filesPerFolder || budget.filesLeft <= 0) return undefined
-  if (countNonDatabaseFiles(files.map(each => each.name)) === 0) return undefined
-  const selected = files.filter(({ name }) => !assetName.test(name) && countNonDatabaseFiles([name]) === 1)
+  if (files.length === 0 || files.length > fingerprintLimits.filesPerFolder || budget.filesLeft <= 0) return undefined
+  if (nameSuggestsTemporaryData(folder) || rebuiltName.test(folder)) return undefined
+  const selected = files.filter(
+    ({ name }) => !assetName.test(name) && !rebuiltName.test(name) && !nameSuggestsTemporaryData(name)
+  )
   budget.filesLeft -= Math.max(1, selected.length)
   return selected.flatMap(({ name, path }) => {
     try {
@@ -86,7 +98,7 @@ export function findAbandonedFiles(before: DataInventory, after: DataInventory):
     const result = `${list} stay behind, and the new release creates them again in ${shorten(path)}`
     return [{ check: 'abandonedFiles', subject: shorten(old.path), result }]
   })
-  return [...new Map(findings.map(each => [each.subject, each])).values()].slice(0, findingsMax)
+  return [...new Map(findings.map(each => [each.subject, each])).values()]
 }
 
 /**

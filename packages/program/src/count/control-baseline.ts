@@ -8,18 +8,38 @@ import { isInGap, type DataInventory, type TableInventory } from '@instar/format
  * the control excuses no larger loss in the same table. Data that the control has not counted keeps its count.
  */
 export function lowerToControl(before: DataInventory, control: DataInventory): DataInventory {
-  const databases = before.databases.map(database => {
-    const kept = new Map(control.databases.find(each => each.name === database.name)?.tables.map(it => [it.name, it]))
-    return { ...database, tables: database.tables.map(table => lowerTable(table, kept.get(table.name))) }
+  const counted = new Map(control.databases.map(each => [each.name, new Map(each.tables.map(it => [it.name, it]))]))
+  const databases = before.databases.map(({ name, tables, ...rest }) => {
+    const findKept = (table: TableInventory): TableInventory =>
+      counted.get(name)?.get(table.name) ??
+      (isInGap(`${name}/${table.name}`, control.gaps) ? table : { ...table, rows: 0 })
+    return { ...rest, name, tables: tables.map(table => lowerTable(table, findKept(table))) }
   })
   const folders = [...before.folders].map(
     ([path, files]) =>
       [path, isInGap(path, control.gaps) ? files : Math.min(files, control.folders.get(path) ?? 0)] as const
   )
-  return { ...before, databases, folders: new Map(folders) }
+  // If the old release damages its own data, the new one is not to blame for the same damage.
+  const gaps = [...before.gaps, ...control.gaps.filter(each => each.kind === 'unreadable')]
+  return { ...before, databases, folders: new Map(folders), gaps }
 }
 
-function lowerTable(table: TableInventory, kept = table): TableInventory {
+/** Lists the tables and folders that the old release has changed between two counts. */
+export function listChangedData(earlier: DataInventory, later: DataInventory): string[] {
+  const listStates = ({ databases, folders }: DataInventory) => [
+    ...databases.flatMap(database =>
+      database.tables.map(({ name, rows, columns }) => {
+        const cells = columns.map(each => `${each.filled} ${each.profile?.checksum}`)
+        return { name, state: `${database.name}/${name} ${rows} ${cells.join()}` }
+      })
+    ),
+    ...[...folders].map(([name, files]) => ({ name, state: `${name} ${files}` }))
+  ]
+  const states = new Set(listStates(later).map(each => each.state))
+  return listStates(earlier).flatMap(({ name, state }) => (states.has(state) ? [] : name))
+}
+
+function lowerTable(table: TableInventory, kept: TableInventory): TableInventory {
   const rows = Math.min(table.rows, kept.rows)
   const columns = table.columns.map(column => {
     const { filled, varies, profile } = kept.columns.find(each => each.name === column.name) ?? column

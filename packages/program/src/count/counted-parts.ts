@@ -4,11 +4,10 @@
 import { existsSync } from 'node:fs'
 import {
   createLossFinding,
+  createUncountedFinding,
   listFolderVolumes,
   listProgramProcesses,
-  nameSuggestsTemporaryData,
-  type DataCount,
-  type DataLoss,
+  type Finding,
   type InventoryGap,
   type ProgramPlan
 } from '@instar/formats'
@@ -34,28 +33,25 @@ export async function listFoldersToCount(upgrade: UpgradeCountContext, moment: '
   const { old, next, stateDirectory, volumes, overlays } = upgrade
   const [parts, gaps] = [new Array<CountedFolder>(), new Array<InventoryGap>()]
   for (const name of new Set((moment === 'before' ? [old, next] : [next]).flatMap(listVisibleVolumes))) {
-    if (nameSuggestsTemporaryData(name)) continue
     const directory = name === 'data' ? stateDirectory : volumes?.copyDirectoryOf(name)
-    if (directory === undefined || !existsSync(directory)) gaps.push({ name, cause: 'a kept volume has no copy' })
+    if (directory === undefined || !existsSync(directory))
+      gaps.push({ name, kind: 'inapplicable', cause: 'a kept volume has no copy' })
     else parts.push({ name, folder: dataFolderOf(directory), overlay: overlays?.get(name) })
   }
   for (const { name, folder, databases } of await listRootsWithDatabases(upgrade, next)) {
     const only = databases?.flatMap(each => (each.isSqlite ? each.path : []))
-    if (only === undefined) gaps.push({ name, cause: 'its files cannot be read' })
+    if (only === undefined) gaps.push({ name, kind: 'unreadable', cause: 'its files cannot be read' })
     else if (databases?.length !== 0) parts.push({ name, folder, only })
   }
   return { parts, gaps }
 }
 
-/**
- * Whether a folder holds enough data for a rehearsal's count to detect a loss. The folder needs at least three files, or the size of one
- * SQLite page.
- */
-export async function isLargeEnoughToDetectLoss({ folder, overlay, only }: CountedFolder): Promise<boolean> {
+/** Whether a folder holds anything that a release could lose. */
+export async function hasData({ folder, overlay, only }: CountedFolder): Promise<boolean> {
   return (
     overlay !== undefined ||
     only !== undefined ||
-    ((await measureFolderBytesWithinBudget(folder, { left: 2 })) ?? Infinity) >= 512
+    (await measureFolderBytesWithinBudget(folder, { left: 0 })) === undefined
   )
 }
 
@@ -63,17 +59,22 @@ export async function isLargeEnoughToDetectLoss({ folder, overlay, only }: Count
  * Finds the databases that lie in the old release's root file systems, and that the new release cannot see because of a new image or a new
  * mount. A migration step may move these databases, so call this function after the migration.
  */
-export async function findAbandonedDatabases(
-  upgrade: UpgradeCountContext
-): Promise<Pick<DataCount, 'findings' | 'gaps'>> {
-  const [losses, gaps] = [new Array<DataLoss>(), new Array<string>()]
-  for (const { name, root, databases } of await listRootsWithDatabases(upgrade, upgrade.old)) {
-    if (databases === undefined) gaps.push(`${name} was not counted, because its files cannot be read`)
-    for (const { path, bytes } of databases ?? [])
-      if (!isVisibleInRoot(upgrade.next, root, path))
-        losses.push({ kind: 'database', name: toPrintableName(name + path).slice(0, 200), before: bytes, after: 0 })
-  }
-  return { findings: losses.map(createLossFinding), gaps }
+export async function findAbandonedDatabases(upgrade: UpgradeCountContext): Promise<Finding[]> {
+  const roots = await listRootsWithDatabases(upgrade, upgrade.old)
+  return roots.flatMap(({ name, root, databases }) =>
+    databases === undefined
+      ? createUncountedFinding('inapplicable', name, 'its files cannot be read')
+      : databases
+          .filter(({ path }) => !isVisibleInRoot(upgrade.next, root, path))
+          .map(({ path, bytes }) =>
+            createLossFinding({
+              kind: 'database',
+              name: toPrintableName(name + path).slice(0, 200),
+              before: bytes,
+              after: 0
+            })
+          )
+  )
 }
 
 /** Lists the volumes that a program can see. An image sees only the volumes that it mounts, or names in a placeholder. */

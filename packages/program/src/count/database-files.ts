@@ -47,11 +47,11 @@ export function isGitRepository(names: readonly string[]): boolean {
   return ['HEAD', 'objects', 'refs'].every(each => names.includes(each))
 }
 
-/** Counts those files of one folder that belong to no database. */
-export function countNonDatabaseFiles(names: readonly string[]): number {
-  return names.some(each => flatDatabaseMarker.test(each))
-    ? 0
-    : names.filter(each => !databaseInternalFile.test(each)).length
+/** Returns those files of one folder that belong to no database. */
+export function omitDatabaseFiles<File extends { readonly name: string }>(files: readonly File[]): File[] {
+  return files.some(each => flatDatabaseMarker.test(each.name))
+    ? []
+    : files.filter(each => !databaseInternalFile.test(each.name))
 }
 
 /**

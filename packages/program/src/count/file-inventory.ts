@@ -9,7 +9,8 @@ import {
   messageOf,
   stripFullStop,
   type DataInventory,
-  type DeclaredRows
+  type DeclaredRows,
+  type InventoryGap
 } from '@instar/formats'
 import { fileHelper } from '@instar/disk'
 import {
@@ -38,9 +39,11 @@ export interface CountedFolder {
 
 type CounterJob = Pick<ProgramJob, 'launcher' | 'version' | 'signal'>
 
-const countMsMax = 60_000
-const foldersMax = 100_000
-const outputBytesMax = 32 * 1024 * 1024
+/** How long the counter may stay silent. It reports progress every second, so only a hang reaches this limit. */
+const silenceMsMax = 300_000
+const foldersMax = 500_000
+const outputBytesMax = 128 * 1024 * 1024
+const remedy = 'Check the disk and the free memory of this machine.'
 const counterPath = '/instar/counter.mjs'
 
 /**
@@ -51,12 +54,13 @@ export async function takeFileInventory(
   job: CounterJob,
   parts: readonly CountedFolder[],
   declared: readonly DeclaredRows[],
-  limitMs = countMsMax
+  silenceMs = silenceMsMax
 ): Promise<DataInventory> {
   if (parts.length === 0) return toDataInventory([], [])
-  const [lines, late] = [new Array<CounterOutputLine>(), AbortSignal.timeout(limitMs)]
+  const [lines, silent] = [new Array<CounterOutputLine>(), new AbortController()]
+  const watchdog = setTimeout(() => silent.abort(), silenceMs)
   let namespaces: SharedNamespaces | undefined
-  let failure: string | undefined
+  let failure: Omit<InventoryGap, 'name'> | undefined
   try {
     namespaces = await mountOverlays(job, parts)
     // Create an empty `hosts` file, because every sandbox in these namespaces mounts it.
@@ -66,15 +70,23 @@ export async function takeFileInventory(
     // not discard it.
     const command = { argv: [process.execPath, counterPath], env: {}, source: 'exec' } as const
     const counter = await job.launcher.start({ ...command, reach, version: job.version })
-    const reading = sendRequestAndCollect(counter, toCounterRequest(parts, declared, limitMs), lines)
-    const exit = await awaitCommandExit(counter, AbortSignal.any([job.signal, late])).finally(() => reading)
-    if (exit.code !== 0) failure = `the counting process failed (${describeProcessExit(exit)})`
+    const reading = sendRequestAndCollect(counter, toCounterRequest(parts, declared), line => {
+      watchdog.refresh()
+      if (line.kind !== 'progress') lines.push(line)
+    })
+    const exit = await awaitCommandExit(counter, AbortSignal.any([job.signal, silent.signal])).finally(() => reading)
+    if ((await reading) > outputBytesMax)
+      failure = { kind: 'inapplicable', cause: 'the data has too many tables and folders' }
+    else if (exit.code !== 0)
+      failure = { kind: 'undecided', cause: `the counting process failed (${describeProcessExit(exit)})`, remedy }
   } catch (thrown) {
     job.signal.throwIfAborted()
-    failure = late.aborted
-      ? `the count took longer than ${formatDuration(limitMs)}`
+    const cause = silent.signal.aborted
+      ? `the count has made no progress for ${formatDuration(silenceMs)}`
       : `the counting process failed (${stripFullStop(messageOf(thrown, 300))})`
+    failure = { kind: 'undecided', cause, remedy }
   } finally {
+    clearTimeout(watchdog)
     await namespaces?.close()
   }
   const names = parts.map(each => each.name)
@@ -106,18 +118,13 @@ function toCounterAccess(parts: readonly CountedFolder[], namespaces: SharedName
   }
 }
 
-function toCounterRequest(
-  parts: readonly CountedFolder[],
-  declared: readonly DeclaredRows[],
-  limitMs: number
-): CounterRequest {
+function toCounterRequest(parts: readonly CountedFolder[], declared: readonly DeclaredRows[]): CounterRequest {
   return {
     folders: parts.flatMap(({ name, only }, i) => (only ? [] : { name, path: toPartPath(i) })),
     databases: parts.flatMap(({ name, only = [] }, i) =>
       only.map(path => ({ name: name + path, path: toPartPath(i) + path }))
     ),
     declared,
-    searchMs: limitMs / 2,
     foldersMax
   }
 }
@@ -127,14 +134,14 @@ function toPartPath(index: number): string {
 }
 
 /**
- * Sends the request to the counter, and adds its results to `lines` until the output ends. Never rejects, because the exit code reports any
- * failure.
+ * Sends the request to the counter, and passes on its results until the output ends. Returns the size of that output. Never rejects,
+ * because the exit code reports any failure.
  */
 function sendRequestAndCollect(
   counter: RunningCommand,
   request: CounterRequest,
-  lines: CounterOutputLine[]
-): Promise<void> {
+  onLine: (line: CounterOutputLine) => void
+): Promise<number> {
   const { stdin, stdout, stderr } = counter.streams
   invariant(stdin !== null && stdout !== null && stderr !== null, 'an exec has all three streams')
   const ignore = (): void => undefined
@@ -150,7 +157,7 @@ function sendRequestAndCollect(
   const reader = createInterface(stdout).on('error', ignore)
   reader.on('line', text => {
     const line = parseCounterOutputLine(text)
-    if (line !== undefined) lines.push(line)
+    if (line !== undefined) onLine(line)
   })
-  return new Promise(resolve => stdout.once('close', () => resolve()))
+  return new Promise(resolve => stdout.once('close', () => resolve(bytes)))
 }

@@ -1,17 +1,11 @@
 // Counts the databases of the servers in a rehearsal: the temporary server of each declared database, and each PostgreSQL, MariaDB or MySQL
 // among the program's processes. A server is recognised by the name of its running process, because the names and variables of images are
 // unreliable.
-//
-// A database client runs like a command of `instar exec`. So its output goes only to the code in this file, and never to a log. That also
-// works in a rehearsal that mutes all other output (R23).
 
-import { addAbortSignal } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
 import {
+  chooseSampleSize,
   hasContainers,
-  nameSuggestsTemporaryData,
-  profileLimits,
-  selectTablesToProfile,
   type DatabaseInventory,
   type DataInventory,
   type DeclaredRows,
@@ -19,28 +13,22 @@ import {
   type TableInventory
 } from '@instar/formats'
 import { computeDiskReserveBytes, measureFreeDiskBytes } from '@instar/disk'
-import { isServerListening, type RunningCommand, type ServerProcess } from '@instar/sandbox'
+import { isServerListening, type ServerProcess } from '@instar/sandbox'
 import type { ProgramEnvironment } from '../launch/environment.js'
-import { awaitCommandExit } from '../launch/job.js'
 import type { ProgramProcesses, ReadyProcess } from '../processes/program-processes.js'
 import type { ProgramRunner } from '../processes/program-runner.js'
-import {
-  buildMariadbClientCommand,
-  buildPostgresqlClientCommand,
-  loginScriptExitCodes,
-  psqlOptions
-} from './server-clients.js'
+import { buildMariadbClientCommand, buildPostgresqlClientCommand, psqlOptions } from './server-clients.js'
+import { buildHeadStatements, buildScanStatement, parseColumnHeads, parseScans, planScans } from './server-profiles.js'
+import { NotCountedError, omissions, runStatements, type DatabaseServerAccess } from './server-statements.js'
 import {
   buildCountStatements,
-  buildProfileStatements,
-  parseColumnProfiles,
   parseDatabaseNames,
   parseTableCatalog,
   parseTableCounts,
   toTableName,
   type CatalogTable
 } from './server-tables.js'
-import { mariadbDialect, postgresqlDialect, type SqlDialect } from './sql-dialects.js'
+import { mariadbDialect, postgresqlDialect } from './sql-dialects.js'
 
 /** The part of an inventory that comes from database servers. */
 export interface ServerInventory extends Pick<DataInventory, 'databases' | 'gaps' | 'openFiles'> {
@@ -49,24 +37,8 @@ export interface ServerInventory extends Pick<DataInventory, 'databases' | 'gaps
    * after the migration, and only the other count shows that; see `listGapsForCrashedServers`.
    */
   readonly crashed?: readonly string[]
-}
-
-/** How to run queries on one database server, and within which limits. */
-export interface DatabaseServerAccess {
-  readonly dialect: SqlDialect
-  /** Starts a client that runs the statements on its standard input. */
-  readonly start: (database?: string) => Promise<Pick<RunningCommand, 'streams' | 'exited' | 'kill'>>
-  /**
-   * Returns the free disk space for the files that an overlay copies into its writable layer during the count. Absent if the count causes
-   * no such copies.
-   */
-  readonly measureRoomBytes?: (() => Promise<number>) | undefined
-  readonly signal: AbortSignal
-  /** The remaining budget for output, which all clients of one server share. */
-  bytesLeft: number
-  /** The remaining budget for profiles, which all databases of one server share. */
-  cellsLeft: number
-  readonly declared: readonly DeclaredRows[]
+  /** Set if the release had not passed its `settled` check at the time of the count. */
+  readonly isUnsettled?: true
 }
 
 type CountOptions = Pick<DatabaseServerAccess, 'declared' | 'signal'>
@@ -75,35 +47,13 @@ type DatabaseCountResult = DatabaseInventory | InventoryGap
 
 const postgresqlNames = ['postgres', 'postmaster', 'initdb']
 const serverNames = [...postgresqlNames, 'mariadbd', 'mysqld']
-/** The limit for the output of a server's clients. It is enough for about 100,000 columns. */
-const outputBytesMax = 8 * 1024 * 1024
-const budgets = { bytesLeft: outputBytesMax, cellsLeft: profileLimits.cells }
+/** The limit for the output of a server's clients, and the silence after which the peer asks whether the server still works. */
+const budgets = { bytesLeft: 128 * 1024 * 1024, silenceMs: 300_000 }
 const databasesMax = 100
 /** If a database has more unreadable tables than this, the whole database is reported as one gap. */
 const unreadableTablesMax = 20
+const attemptsMax = 3
 const pollMs = 250
-
-/** The reasons why data could not be counted. None quotes the output of a database client. */
-const gapCauses = {
-  noClient: 'the database server has no client beside it',
-  noLogin: 'the database server accepts no login from its environment variables',
-  starting: 'the database server was still starting',
-  failed: 'the database client has failed',
-  unreadable: 'the database user may not read all its rows',
-  malformed: 'the database client has printed an invalid response',
-  tooLarge: 'the database server has too many databases or columns',
-  several: 'the service runs several database servers',
-  noRoom: 'the disk has no room for a copy of the tables',
-  crashed: 'the database server has crashed',
-  late: 'the count ran out of time',
-  notStarted: 'the database client could not be started'
-} as const
-
-class NotCountedError extends Error {
-  constructor(readonly reason: keyof typeof gapCauses) {
-    super(gapCauses[reason])
-  }
-}
 
 /**
  * Counts all server databases of the release that runs in a rehearsal's `runner`. Call it while that release runs. Never rejects: each
@@ -136,7 +86,15 @@ export async function takeServerInventory(
 export function listGapsForCrashedServers({ crashed = [] }: ServerInventory, other: ServerInventory): InventoryGap[] {
   return other.databases
     .filter(({ name }) => crashed.some(process => name.startsWith(`${process}/`)))
-    .map(({ name }) => ({ name, cause: gapCauses.crashed }))
+    .map(({ name }) => ({ name, ...omissions.crashed }))
+}
+
+/** Marks the servers that have crashed or never started as inapplicable. Use it for the running release, which must not block its repair. */
+export function excuseBrokenServers(gaps: readonly InventoryGap[]): InventoryGap[] {
+  const causes: string[] = [omissions.crashed.cause, omissions.starting.cause]
+  return gaps.map(gap =>
+    causes.includes(gap.cause) ? { name: gap.name, cause: gap.cause, kind: 'inapplicable' } : gap
+  )
 }
 
 /** Counts one database of a server, and reports it under `name`. Each unreadable table is reported as a separate gap. Never rejects. */
@@ -145,16 +103,15 @@ export async function countDatabase(
   name: string,
   database?: string
 ): Promise<DatabaseCountResult[]> {
-  const { dialect, measureRoomBytes, signal } = access
+  const { dialect, measureRoomBytes } = access
   const count = async (): Promise<DatabaseCountResult[]> => {
     const catalog = assertParsed(
       parseTableCatalog(await runStatements(access, dialect.catalog, database), access.declared)
     )
-    const wanted = catalog.filter(each => !nameSuggestsTemporaryData(toTableName(each)))
-    const tables = wanted.filter(each => each.isUnreadable !== true)
-    const gaps = wanted
+    const tables = catalog.filter(each => each.isUnreadable !== true)
+    const gaps = catalog
       .filter(each => each.isUnreadable)
-      .map(each => ({ name: `${name}/${toTableName(each)}`, cause: gapCauses.unreadable }))
+      .map(each => ({ name: `${name}/${toTableName(each)}`, ...omissions.unreadable }))
     if (gaps.length > unreadableTablesMax) throw new NotCountedError('unreadable')
     if (tables.length === 0) return [{ name, tables: [] }, ...gaps]
     // Counting can make the overlay copy the database's files. Skip the count if those copies could fill the disk, because a full disk
@@ -166,41 +123,43 @@ export async function countDatabase(
     const counted = assertParsed(parseTableCounts(output, tables))
     return [{ name, tables: await addProfiles(access, tables, counted, database) }, ...gaps]
   }
-  try {
-    // Retry once, because the program may have dropped a table between the catalog query and the count.
-    return await count().catch((thrown: unknown) => {
-      if (!hasReason(thrown, 'failed')) throw thrown
-      return count()
-    })
-  } catch (thrown) {
-    return [toGap(name, thrown, signal)]
-  }
+  for (let attempt = 1; ; attempt++)
+    try {
+      return await count()
+    } catch (thrown) {
+      // Retry, because the program may have dropped a table between the catalog query and the count.
+      if (!hasReason(thrown, 'failed') || attempt === attemptsMax) return [toGap(name, thrown)]
+    }
 }
 
-/** Adds profiles to the `counted` tables, which have the order of `tables`. If the statements fail, the counts stay valid without profiles. */
+/** Adds profiles to the `counted` tables, which have the order of `tables`. */
 async function addProfiles(
   access: DatabaseServerAccess,
   tables: readonly CatalogTable[],
   counted: readonly TableInventory[],
   database: string | undefined
 ): Promise<readonly TableInventory[]> {
-  const selected = new Set(selectTablesToProfile(counted, access))
-  const wanted = tables.flatMap((table, i) => {
-    const counts = counted[i]
-    return table.columns.flatMap((column, k) => {
-      const target = counts !== undefined && selected.has(counts) ? counts.columns[k] : undefined
-      return target?.filled ? [{ target, statements: buildProfileStatements(access.dialect, table, column) }] : []
+  const { dialect } = access
+  const columns = tables.flatMap((table, i) =>
+    table.columns.flatMap((column, k) => {
+      const target = counted[i]?.columns[k]
+      return target?.filled ? { ...column, table, target, filled: target.filled } : []
     })
-  })
-  if (wanted.length === 0) return counted
-  // The profiles have their own budget for output, so that they cannot use up the budget for the counts of further databases.
-  const statements = wanted.map(each => each.statements).join('\n')
-  const profiles = await runStatements({ ...access, ...budgets }, statements, database).then(
-    parseColumnProfiles,
-    () => undefined
   )
-  if (profiles?.length !== wanted.length) return counted
-  const byColumn = new Map(wanted.map(({ target }, i) => [target, profiles[i]]))
+  if (columns.length === 0) return counted
+  const readHeads = (hasPrefixes: boolean): Promise<string> =>
+    runStatements(access, columns.map(each => buildHeadStatements(dialect, each, hasPrefixes)).join('\n'), database)
+  // Only a hint needs the prefixes, and MySQL 5 lacks the function that finds them.
+  const output = await readHeads(true).catch((thrown: unknown) => {
+    if (!hasReason(thrown, 'failed')) throw thrown
+    return readHeads(false)
+  })
+  const heads = assertParsed(parseColumnHeads(output))
+  if (heads.length !== columns.length) throw new NotCountedError('malformed')
+  const scans = planScans(columns, heads, chooseSampleSize(columns.length))
+  const statements = scans.map(each => buildScanStatement(dialect, each)).join('\n')
+  const profiles = assertParsed(parseScans(await runStatements(access, statements, database), scans))
+  const byColumn = new Map(columns.map(({ target }, id) => [target, profiles.get(id)]))
   return counted.map(table => ({
     ...table,
     columns: table.columns.map(each => ({ ...each, profile: byColumn.get(each) }))
@@ -233,7 +192,7 @@ async function countServerOfProcess(
     }
     throw new NotCountedError('starting')
   } catch (thrown) {
-    return [toGap(name, thrown, signal)]
+    return [toGap(name, thrown)]
   }
 }
 
@@ -251,9 +210,9 @@ async function countServer(
       return counted
     } catch (thrown) {
       if (hasReason(thrown, 'starting')) return undefined
-      if (!hasReason(thrown, 'noLogin')) return [toGap(name, thrown, access.signal)]
+      if (!hasReason(thrown, 'noLogin')) return [toGap(name, thrown)]
     }
-  return [{ name, cause: gapCauses.noLogin }]
+  return [{ name, ...omissions.noLogin }]
 }
 
 /**
@@ -289,35 +248,6 @@ async function measureOverlayRoomBytes({ overlays }: ProgramEnvironment): Promis
   return bytes
 }
 
-/** Runs statements in a new session, and returns their output. */
-async function runStatements(access: DatabaseServerAccess, statements: string, database?: string): Promise<string> {
-  const { dialect, signal } = access
-  signal.throwIfAborted()
-  const client = await access.start(database)
-  const { stdin, stdout, stderr } = client.streams
-  // Ignore errors of the pipes, because the exit code reports any failure.
-  for (const stream of [stdin, stderr]) stream?.on('error', () => undefined)
-  stderr?.resume()
-  stdin?.end(`${dialect.settings}\n${statements}\n`)
-  const chunks: Buffer[] = []
-  const collect = async (): Promise<void> => {
-    for await (const chunk of stdout === null ? [] : (addAbortSignal(signal, stdout) as AsyncIterable<Buffer>)) {
-      access.bytesLeft -= chunk.length
-      if (access.bytesLeft < 0) throw new NotCountedError('tooLarge')
-      chunks.push(chunk)
-    }
-  }
-  try {
-    const [{ code }] = await Promise.all([awaitCommandExit(client, signal), collect()])
-    if (code === 0) return Buffer.concat(chunks).toString()
-    const reasons = Object.keys(loginScriptExitCodes) as Array<keyof typeof loginScriptExitCodes>
-    throw new NotCountedError(reasons.find(each => loginScriptExitCodes[each] === code) ?? 'failed')
-  } finally {
-    await client.kill()
-    for (const stream of [stdin, stdout, stderr]) stream?.destroy()
-  }
-}
-
 function assertParsed<T>(value: T | undefined): T {
   if (value === undefined) throw new NotCountedError('malformed')
   return value
@@ -327,7 +257,6 @@ function hasReason(thrown: unknown, reason: NotCountedError['reason']): boolean 
   return thrown instanceof NotCountedError && thrown.reason === reason
 }
 
-function toGap(name: string, thrown: unknown, signal: AbortSignal): InventoryGap {
-  if (thrown instanceof NotCountedError) return { name, cause: thrown.message }
-  return { name, cause: signal.aborted ? gapCauses.late : gapCauses.notStarted }
+function toGap(name: string, thrown: unknown): InventoryGap {
+  return { name, ...omissions[thrown instanceof NotCountedError ? thrown.reason : 'notStarted'] }
 }

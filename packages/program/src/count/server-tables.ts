@@ -1,16 +1,7 @@
 // Builds the statements that count the tables of a server, and parses their output. The release controls that server, so the output is
-// untrusted. No statement selects a stored value, except for the prefixes of a profile.
+// untrusted. No statement selects a stored value.
 
-import {
-  formatDeclaredRows,
-  isPrefix,
-  prefixPattern,
-  profileLimits,
-  type ColumnInventory,
-  type ColumnProfile,
-  type DeclaredRows,
-  type TableInventory
-} from '@instar/formats'
+import { formatDeclaredRows, type ColumnInventory, type DeclaredRows, type TableInventory } from '@instar/formats'
 import { columnKinds, type SqlDialect } from './sql-dialects.js'
 
 /** A table as the catalog of its database describes it. */
@@ -20,12 +11,15 @@ export interface CatalogTable {
   /** Whether the client's user lacks the right to read some or all rows. */
   readonly isUnreadable?: boolean
   readonly columns: Column[]
+  /** The columns of the primary key. */
+  readonly keys: string[]
   readonly parents: string[]
   /** The declarations of rows that name this table and one of its columns. */
   readonly declared: DeclaredRows[]
 }
 
-interface Column {
+/** A column as the catalog describes it. */
+export interface Column {
   readonly name: string
   readonly kind: (typeof columnKinds)[number]
 }
@@ -56,6 +50,7 @@ export function parseTableCatalog(output: string, declared: readonly DeclaredRow
         name,
         isUnreadable: type !== 'table',
         columns: [],
+        keys: [],
         parents: [],
         declared: []
       })
@@ -64,6 +59,7 @@ export function parseTableCatalog(output: string, declared: readonly DeclaredRow
     const table = tables.get(`${schema}\0${name}`)
     const kind = columnKinds.find(each => each === second)
     if (type === 'column' && kind !== undefined) table?.columns.push({ name: first, kind })
+    else if (type === 'key') table?.keys.push(first)
     else if (type === 'parent') table?.parents.push(toTableName({ schema: first, name: second }))
     else if (type !== 'table' && type !== 'unreadable') return undefined
   }
@@ -104,7 +100,14 @@ export function parseTableCounts(output: string, tables: readonly CatalogTable[]
       const [total, ...cells] = lines?.next().value ?? []
       if (total === undefined || cells.length !== 2 * group.length) return undefined
       rows = total
-      columns.push(...group.map(({ name }, i) => ({ name, filled: cells[2 * i] ?? 0, varies: cells[2 * i + 1] === 1 })))
+      columns.push(
+        ...group.map(({ name }, i) => ({
+          name,
+          isKey: table.keys.includes(name),
+          filled: cells[2 * i] ?? 0,
+          varies: cells[2 * i + 1] === 1
+        }))
+      )
     }
     for (const each of table.declared) {
       const [matched] = lines?.next().value ?? []
@@ -116,42 +119,8 @@ export function parseTableCounts(output: string, tables: readonly CatalogTable[]
   return lines?.next().done === true ? counted : undefined
 }
 
-/**
- * Returns the statements that take the profile of a column. The first prints three numbers. For a text column, the second prints each
- * prefix with its number of cells, as two strings.
- */
-export function buildProfileStatements(dialect: SqlDialect, table: CatalogTable, { name, kind }: Column): string {
-  const { rows, valueBytesMin, valueBytesMax, prefixes } = profileLimits
-  const cell = dialect.quote(name)
-  const sample = `(select ${dialect.toShortValue(cell, kind === 'text', valueBytesMax)} as v,
-    case when ${cell} is null then 0 else 1 end as is_set from ${buildKeptRows(dialect, table)} limit ${rows}) as sampled`
-  const groups = `(select v, count(*) as n from ${sample} where is_set = 1 and coalesce(length(v), 1) > 0 group by v) as grouped`
-  const numbers = [
-    'sum(n)',
-    'max(case when v is not null then n end)',
-    `sum(case when octet_length(v) >= ${valueBytesMin} then n * ${dialect.hash('v')} end)`
-  ]
-  const summary = `select ${dialect.toJsonArray(numbers.map(each => `coalesce(${each}, 0)`).join(', '))} from ${groups};`
-  if (kind !== 'text') return summary
-  return `${summary} select ${dialect.toJsonArray(`p, concat(count(*), '')`)} from (select ${dialect.match('v', prefixPattern)} as p from ${sample}) as words
-    where p <> '' group by p having count(*) > 1 order by count(*) desc, p limit ${prefixes};`
-}
-
-/** Parses the output of `buildProfileStatements` for several columns, in their order. Returns undefined if it is malformed. */
-export function parseColumnProfiles(output: string): ColumnProfile[] | undefined {
-  const lines = parseLines(output, each => isCount(each) || typeof each === 'string')
-  const profiles: Array<ColumnProfile & { prefixes: Array<[string, number]> }> = []
-  for (const [first, second, checksum] of lines ?? [])
-    if (isCount(first) && isCount(second) && isCount(checksum))
-      profiles.push({ cells: first, commonest: second, checksum, prefixes: [] })
-    else if (typeof first === 'string' && isPrefix(first) && isCount(Number(second)))
-      profiles.at(-1)?.prefixes.push([first, Number(second)])
-    else return undefined
-  return lines && profiles
-}
-
 /** Returns the table with a `where` clause that leaves out its declared rows. */
-function buildKeptRows(dialect: SqlDialect, { schema, name, declared }: CatalogTable): string {
+export function buildKeptRows(dialect: SqlDialect, { schema, name, declared }: CatalogTable): string {
   const isKept = declared.map(each => `not (${buildMatch(dialect, each)})`).join(' and ')
   return `${dialect.quoteTable(schema, name)} where ${isKept || 'true'}`
 }
@@ -176,7 +145,7 @@ function buildColumnCount(dialect: SqlDialect, rows: string, { name, kind }: Col
 }
 
 /** Splits the columns into one group per statement. A table without columns gets one empty group, because its rows must still be counted. */
-function splitColumns(columns: readonly Column[]): Column[][] {
+export function splitColumns<T>(columns: readonly T[]): T[][] {
   const length = Math.max(1, Math.ceil(columns.length / columnsPerStatement))
   return Array.from({ length }, (_, i) => columns.slice(i * columnsPerStatement, (i + 1) * columnsPerStatement))
 }
@@ -190,12 +159,13 @@ function isIdentifier(value: unknown): value is string {
   return typeof value === 'string' && /^\P{Surrogate}{0,64}$/u.test(value) && !value.includes('\0')
 }
 
-function isCount(value: unknown): value is number {
+/** Whether a value from a client's output is a natural number. */
+export function isCount(value: unknown): value is number {
   return typeof value === 'number' && Number.isSafeInteger(value) && value >= 0
 }
 
 /** Parses one JSON array from each line. */
-function parseLines<T>(output: string, isItem: (value: unknown) => value is T): T[][] | undefined {
+export function parseLines<T>(output: string, isItem: (value: unknown) => value is T): T[][] | undefined {
   const lines: T[][] = []
   try {
     for (const [line] of output.matchAll(/[^\n]+/g)) {

@@ -19,6 +19,8 @@ export interface SqlDialect {
    * those copies.
    */
   readonly copiedBytes?: string
+  /** Prints the number of other sessions that run a statement of the count, and do not wait for a lock. */
+  readonly busySessions: string
   readonly quote: (name: string) => string
   readonly quoteTable: (schema: string, name: string) => string
   /**
@@ -28,10 +30,16 @@ export interface SqlDialect {
   readonly countCells: (cell: string, isText: boolean, rows: string) => [filled: string, varies: string]
   /** Returns a condition that is never NULL: whether the text of a cell begins with these bytes, which are given as hexadecimal digits. */
   readonly beginsWith: (cell: string, hex: string) => string
-  /** Returns the value of a cell in a form that is compared byte by byte. The value is NULL if it is longer than `bytesMax`. */
-  readonly toShortValue: (cell: string, isText: boolean, bytesMax: number) => string
-  /** Returns a hash of such a value, from 0 to 2³². */
-  readonly hash: (value: string) => string
+  /** Returns the condition that a cell is filled. */
+  readonly isFilled: (cell: string, isText: boolean) => string
+  /** Returns the hash of a filled cell, which is below 2³². */
+  readonly hash: (cell: string, isText: boolean) => string
+  /** Returns the first characters of a cell that is not binary, in a form that is compared byte by byte. */
+  readonly toShortText: (cell: string) => string
+  /** Ends a subquery whose columns the server should compute only once for each row. */
+  readonly fence: string
+  /** The operator that tests a text with a regular expression. */
+  readonly matches: string
   /** Returns the first match of a regular expression, which must contain no quote. */
   readonly match: (text: string, pattern: string) => string
   /** Returns a JSON array of values that all have the same type. */
@@ -52,7 +60,7 @@ export const postgresqlDialect: SqlDialect = {
     select count(set_config(name, value, false)) from pg_settings join (values
       ('default_transaction_read_only', 'on'), ('row_security', 'off'), ('client_connection_check_interval', '200'),
       ('statement_timeout', '0'), ('lock_timeout', '0'), ('transaction_timeout', '0'), ('jit', 'off'),
-      ('max_parallel_workers_per_gather', '0')) as wanted (name, value) using (name) \gset`,
+      ('max_parallel_workers_per_gather', '0'), ('application_name', 'instar-count')) as wanted (name, value) using (name) \gset`,
   databases:
     'select json_build_array(datname) from pg_database where datallowconn and not datistemplate order by datname;',
   catalog: `with tables as (
@@ -67,16 +75,19 @@ export const postgresqlDialect: SqlDialect = {
         when atttypid = any ('{int2,int4,int8,float4,float8,numeric,date,timestamp,timestamptz}'::regtype[]) then 'ordered'
         when atttypid = 'bool'::regtype then 'boolean' when typcategory = 'S' then 'text' else 'other' end)
       from tables join pg_attribute on attrelid = id join pg_type t on t.oid = atttypid where attnum > 0 and not attisdropped
+    union all select json_build_array('key', space, relname, attname)
+      from tables join pg_index on indrelid = id and indisprimary join pg_attribute on attrelid = id and attnum = any (indkey)
     union all select json_build_array('parent', child.space, child.relname, parent.space, parent.relname)
       from pg_constraint join tables child on child.id = conrelid join tables parent on parent.id = confrelid;`,
   // The overlay may copy the whole database, because PostgreSQL opens its files for writing even if it only reads them.
   copiedBytes: 'select pg_database_size(current_database());',
+  busySessions: `select count(*) from pg_stat_activity
+    where application_name = 'instar-count' and pid <> pg_backend_pid() and state = 'active' and wait_event_type is distinct from 'Lock';`,
   quote: inDoubleQuotes,
   quoteTable: (schema, name) => `${inDoubleQuotes(schema || 'public')}.${inDoubleQuotes(name)}`,
   countCells(cell, isText, rows) {
     const text = `${cell}::text collate "C"`
-    // Use `is distinct from null`, because `is not null` would test each field of a composite value separately.
-    const isFilled = isText ? `${text} <> ''` : `${cell} is distinct from null`
+    const isFilled = postgresqlDialect.isFilled(cell, isText)
     const filled = `count(*) filter (where ${isFilled})`
     // The search ends at the first difference, so it reads only a few large values.
     const first = `select ${text} from ${rows} and ${isFilled} limit 1`
@@ -85,10 +96,14 @@ export const postgresqlDialect: SqlDialect = {
   // A conversion to the database's own encoding cannot fail.
   beginsWith: (cell, hex) =>
     `coalesce(position(decode('${hex}', 'hex') in convert_to(${cell}::text, getdatabaseencoding())) = 1, false)`,
-  // `pg_column_size` does not load a large value. It returns the compressed size, so a second test follows.
-  toShortValue: (cell, _, bytesMax) =>
-    `case when pg_column_size(${cell}) > ${2 * bytesMax} then null when octet_length(${cell}::text) <= ${bytesMax} then ${cell}::text collate "C" end`,
-  hash: value => `(hashtext(${value})::bigint + 2147483648)`,
+  // Use `is distinct from null`, because `is not null` would test each field of a composite value separately.
+  isFilled: (cell, isText) => (isText ? `${cell}::text collate "C" <> ''` : `${cell} is distinct from null`),
+  // The text of a huge value can exceed the server's limit, so its stored size stands for it.
+  hash: cell =>
+    `(hashtext(case when pg_column_size(${cell}) > 10000000 then pg_column_size(${cell})::text else ${cell}::text end collate "C")::bigint + 2147483648)`,
+  toShortText: cell => `left(${cell}::text, 64) collate "C"`,
+  fence: 'offset 0',
+  matches: '~',
   match: (text, pattern) => `substring(${text} from '${pattern}')`,
   toJsonArray: values => `to_json(array[${values}])`
 }
@@ -109,8 +124,12 @@ export const mariadbDialect: SqlDialect = {
           then 'ordered'
         when character_set_name is not null then 'text' else 'other' end)
       from information_schema.columns where table_schema = database();
+    select json_array('key', '', table_name, column_name) from information_schema.columns
+      where table_schema = database() and column_key = 'PRI';
     select json_array('parent', '', table_name, '', referenced_table_name) from information_schema.referential_constraints
       where constraint_schema = database() and unique_constraint_schema = database();`,
+  busySessions: `select count(*) from information_schema.processlist
+    where id <> connection_id() and info like 'select json_array(%' and coalesce(state, '') not like 'Waiting for%';`,
   quote: inBackticks,
   quoteTable: (_, name) => inBackticks(name),
   // Detect different values by their checksums, in the same table scan that counts the cells. Each scan reads the large values anyway, so a
@@ -120,9 +139,12 @@ export const mariadbDialect: SqlDialect = {
       ? [`count(length(${cell}) > 0 or null)`, `variance(nullif(crc32(${cell}), 0)) > 0`]
       : [`count(${cell})`, `variance(crc32(cast(${cell} as binary))) > 0`],
   beginsWith: (cell, hex) => `left(cast(convert(${cell} using utf8mb4) as binary), ${hex.length / 2}) <=> x'${hex}'`,
-  toShortValue: (cell, isText, bytesMax) =>
-    `if(length(${cell}) <= ${bytesMax}, left(${isText ? `convert(${cell} using utf8mb4) collate utf8mb4_bin` : `cast(${cell} as binary)`}, ${bytesMax}), null)`,
-  hash: value => `crc32(${value})`,
+  isFilled: (cell, isText) => (isText ? `length(${cell}) > 0` : `${cell} is not null`),
+  hash: (cell, isText) => `crc32(${isText ? `convert(${cell} using utf8mb4)` : `cast(${cell} as binary)`})`,
+  toShortText: cell => `left(convert(${cell} using utf8mb4), 64) collate utf8mb4_bin`,
+  // A subquery that is not merged would be written to a temporary table, which costs more than a second hash.
+  fence: '',
+  matches: 'regexp',
   match: (text, pattern) => `regexp_substr(${text}, '${pattern}')`,
   toJsonArray: values => `json_array(${values})`
 }

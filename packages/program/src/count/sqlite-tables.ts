@@ -4,16 +4,7 @@
 import { copyFileSync, lstatSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
-import { crc32 } from 'node:zlib'
-import {
-  formatDeclaredRows,
-  prefixPattern,
-  profileLimits,
-  type ColumnInventory,
-  type ColumnProfile,
-  type DeclaredRows,
-  type TableInventory
-} from '@instar/formats'
+import { ColumnProfiler, formatDeclaredRows, type DeclaredRows, type TableInventory } from '@instar/formats'
 import { createTemporaryFolder } from '@instar/disk'
 import { loadFileHeader } from './database-files.js'
 
@@ -23,6 +14,12 @@ import { loadFileHeader } from './database-files.js'
  */
 const copiedBytesMax = 128 * 1024 * 1024
 
+/** A longer value is identified by its length, and by this many characters at each end. */
+const valueEndLength = 128
+
+/** The error for a database whose interrupted transaction is too large to roll back. */
+export class TooLargeError extends Error {}
+
 /** Opens a SQLite database that no process has open, and calls `work` with its committed content. Changes none of its files. */
 export function withSqliteDatabase<T>(path: Buffer, work: (database: DatabaseSync) => T): T {
   const [journal, log] = [withSuffix(path, '-journal'), withSuffix(path, '-wal')]
@@ -30,7 +27,7 @@ export function withSqliteDatabase<T>(path: Buffer, work: (database: DatabaseSyn
     const uri = `file:${path.toString('hex').replace(/../g, '%$&')}`
     return withConnection(`${uri}?mode=ro&${sizeOfFile(log) > 0 ? 'vfs=unix-none' : 'immutable=1'}`, work)
   }
-  if (sizeOfFile(path) + sizeOfFile(journal) > copiedBytesMax) throw new Error('the file is too large for a rollback')
+  if (sizeOfFile(path) + sizeOfFile(journal) > copiedBytesMax) throw new TooLargeError()
   const folder = createTemporaryFolder('instar-count-')
   try {
     copyFileSync(path, join(folder, 'copy'))
@@ -41,16 +38,9 @@ export function withSqliteDatabase<T>(path: Buffer, work: (database: DatabaseSyn
   }
 }
 
-/** Counts the rows of each table that stores rows itself. */
-export function countSqliteRows(
-  database: DatabaseSync,
-  declared: readonly DeclaredRows[]
-): Array<Omit<TableInventory, 'columns'>> {
-  const list = (sql: string, ...values: string[]): string[] =>
-    database
-      .prepare(sql)
-      .all(...values)
-      .map(row => String(row['name']))
+/** Lists the tables that store rows themselves, each with its number of columns. */
+export function listSqliteTables(database: DatabaseSync): Array<{ name: string; columns: number }> {
+  const list = (sql: string): string[] => listNames(database, sql)
   // Find the virtual tables of extension modules that this SQLite lacks, so that their shadow (internal storage) tables can be skipped.
   // SQLite itself recognises shadow tables only for its built-in modules.
   const unknown = list(`SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage = 0
@@ -58,66 +48,77 @@ export function countSqliteRows(
   const names = list("SELECT name FROM pragma_table_list WHERE type = 'table' ORDER BY name").filter(
     name => !['sqlite', ...unknown].some(owner => name.startsWith(`${owner}_`))
   )
+  return names.map(name => ({ name, columns: listColumns(database, name).length }))
+}
+
+/** How to count a table. */
+export interface SqliteCountOptions {
+  readonly declared: readonly DeclaredRows[]
+  readonly sampleSize: number
+  /** Is called for each row. */
+  readonly onProgress: () => void
+}
+
+/**
+ * Counts the rows of a table, and profiles its columns in the same scan. Generated columns are left out. The result has no columns if no
+ * query can read the table.
+ */
+export function countSqliteTable(database: DatabaseSync, name: string, options: SqliteCountOptions): TableInventory {
   // A foreign key may spell its table in another letter case.
-  const parents = `SELECT DISTINCT name FROM pragma_foreign_key_list(?) JOIN sqlite_schema ON name = "table" COLLATE NOCASE`
-  return names.map(name => {
-    const { matches, isKept } = toRowConditions(database, name, declared)
-    const count = (condition: string): number =>
-      Number(database.prepare(`SELECT count(*) AS n FROM ${quote(name)} NOT INDEXED WHERE ${condition}`).get()?.['n'])
-    const counts =
-      matches.length === 0
-        ? { rows: countTableRows(database, name) }
-        : { rows: count(isKept), declared: matches.map(each => ({ name: each.name, rows: count(each.condition) })) }
-    return { name, ...counts, parents: list(parents, name) }
-  })
-}
-
-/** Counts the filled cells in each column of a table, except for generated columns. */
-export function countSqliteCells(
-  database: DatabaseSync,
-  table: string,
-  declared: readonly DeclaredRows[]
-): ColumnInventory[] {
-  const names = listColumns(database, table)
-  const from = `FROM ${quote(table)} NOT INDEXED WHERE ${toRowConditions(database, table, declared).isKept}`
-  // `octet_length` does not load a large value.
-  const isFilled = (name: string): string => `octet_length(${quote(name)}) > 0`
-  const counts = names.map((name, i) => `count(*) FILTER (WHERE ${isFilled(name)}) AS "${i}"`)
-  const row = database.prepare(`SELECT ${counts.join()} ${from}`).get()
-  return names.map((name, i) => {
-    const [filled, value, cells] = [Number(row?.[i]), `${quote(name)} COLLATE BINARY`, `${from} AND ${isFilled(name)}`]
-    const other = `SELECT 1 ${cells} AND ${value} <> (SELECT ${value} ${cells} LIMIT 1) LIMIT 1`
-    return { name, filled, varies: filled > 1 && database.prepare(other).get() !== undefined }
-  })
-}
-
-/** Takes the profile of one column. */
-export function profileSqliteColumn(
-  database: DatabaseSync,
-  table: string,
-  column: string,
-  declared: readonly DeclaredRows[]
-): ColumnProfile {
-  const [cell, { isKept }] = [quote(column), toRowConditions(database, table, declared)]
-  const { rows, valueBytesMin, valueBytesMax } = profileLimits
-  // One JSON text is much faster to read than many rows. A long value becomes NULL, and a blob its hexadecimal digits.
-  const value = `CASE WHEN octet_length(${cell}) > ${valueBytesMax} THEN NULL WHEN typeof(${cell}) = 'blob' THEN '#' || hex(${cell})
-    ELSE CAST(${cell} AS TEXT) END`
-  const sample = `SELECT octet_length(${cell}) AS bytes, ${value} AS value FROM ${quote(table)} NOT INDEXED WHERE ${isKept} LIMIT ${rows}`
-  const { json } =
-    database.prepare(`SELECT json_group_array(value) AS json FROM (${sample}) WHERE bytes > 0`).get() ?? {}
-  const values = JSON.parse(String(json)) as Array<string | null>
-  const [counts, prefixes, pattern] = [new Map<string, number>(), new Map<string, number>(), new RegExp(prefixPattern)]
-  for (const text of values) if (text !== null) counts.set(text, (counts.get(text) ?? 0) + 1)
-  let [commonest, checksum] = [0, 0]
-  for (const [text, count] of counts) {
-    commonest = Math.max(commonest, count)
-    if (text.length >= valueBytesMin) checksum += count * crc32(text)
-    const prefix = pattern.exec(text)?.[0]
-    if (prefix !== undefined) prefixes.set(prefix, (prefixes.get(prefix) ?? 0) + count)
+  const parentsQuery = `SELECT DISTINCT name FROM pragma_foreign_key_list(?) JOIN sqlite_schema ON name = "table" COLLATE NOCASE`
+  const parents = listNames(database, parentsQuery, name)
+  try {
+    return { name, parents, ...scanTable(database, name, options) }
+  } catch (thrown) {
+    if (!/collation|no query solution/.test(String(thrown))) throw thrown
+    // No query can read a WITHOUT ROWID table whose key has an unknown collation. So count the cells of its B-tree pages, each of which is one row.
+    const rows = Number(database.prepare('SELECT sum(ncell) AS n FROM dbstat WHERE name = ?').get(name)?.['n'])
+    return { name, parents, rows, columns: [] }
   }
-  const repeated = [...prefixes].filter(([, count]) => count > 1).sort((a, b) => b[1] - a[1])
-  return { cells: values.length, commonest, checksum, prefixes: repeated.slice(0, profileLimits.prefixes) }
+}
+
+function scanTable(database: DatabaseSync, table: string, { declared, sampleSize, onProgress }: SqliteCountOptions) {
+  const scan = (values: string, condition: string): Iterable<Array<string | null>> => {
+    const statement = database.prepare(`SELECT ${values} FROM ${quote(table)} NOT INDEXED WHERE ${condition}`)
+    statement.setReturnArrays(true)
+    return statement.iterate() as unknown as Iterable<Array<string | null>>
+  }
+  const { matches, isKept } = toRowConditions(database, table, declared)
+  const names = listColumns(database, table)
+  const profilers = names.map(() => new ColumnProfiler(sampleSize))
+  let rows = 0
+  for (const row of scan(names.map(toTextExpression).join(), isKept)) {
+    rows++
+    onProgress()
+    for (let i = 0; i < row.length; i++) if (row[i]) profilers[i]?.add(row[i] as string)
+  }
+  const countMatches = (condition: string): number => {
+    let count = 0
+    for (const _ of scan('NULL', condition)) {
+      count++
+      onProgress()
+    }
+    return count
+  }
+  const keys = listNames(database, 'SELECT name FROM pragma_table_info(?) WHERE pk > 0', table)
+  return {
+    rows,
+    columns: profilers.map((each, i) => ({
+      name: names[i] ?? '',
+      isKey: keys.includes(names[i] ?? ''),
+      ...each.finish()
+    })),
+    declared: matches.map(({ name, condition }) => ({ name, rows: countMatches(condition) }))
+  }
+}
+
+/** Returns the expression for a short text that identifies the value of a cell. The text is NULL or empty if the cell is not filled. */
+function toTextExpression(column: string): string {
+  const cell = quote(column)
+  const shorten = (encode: string): string =>
+    `iif(octet_length(${cell}) <= ${2 * valueEndLength}, ${encode}(${cell}),
+      ${encode}(substr(${cell}, 1, ${valueEndLength})) || ${encode}(substr(${cell}, -${valueEndLength})) || octet_length(${cell}))`
+  return `CASE typeof(${cell}) WHEN 'blob' THEN ${shorten('hex')} WHEN 'text' THEN ${shorten('')} ELSE CAST(${cell} AS TEXT) END`
 }
 
 /** Returns the SQL condition of each declaration for this table, and the condition for the rows that none of them matches. */
@@ -134,18 +135,12 @@ function toRowConditions(database: DatabaseSync, table: string, declared: readon
 }
 
 function listColumns(database: DatabaseSync, table: string): string[] {
-  const columns = database.prepare('SELECT name FROM pragma_table_info(?)').all(table)
-  return columns.map(row => String(row['name']))
+  return listNames(database, 'SELECT name FROM pragma_table_info(?)', table)
 }
 
-function countTableRows(database: DatabaseSync, table: string): number {
-  try {
-    return Number(database.prepare(`SELECT count(*) AS n FROM ${quote(table)} NOT INDEXED`).get()?.['n'])
-  } catch (thrown) {
-    if (!/collation|no query solution/.test(String(thrown))) throw thrown
-    // No query can read a WITHOUT ROWID table whose key has an unknown collation. So count the cells of its B-tree pages, each of which is one row.
-    return Number(database.prepare('SELECT sum(ncell) AS n FROM dbstat WHERE name = ?').get(table)?.['n'])
-  }
+function listNames(database: DatabaseSync, sql: string, ...values: string[]): string[] {
+  const rows = database.prepare(sql).all(...values)
+  return rows.map(row => String(row['name']))
 }
 
 function withConnection<T>(location: string, work: (database: DatabaseSync) => T): T {

@@ -5,6 +5,7 @@
 import { posix } from 'node:path'
 import {
   backupPath,
+  createUncountedFinding,
   nameSuggestsTemporaryData,
   toOneLine,
   type DatabaseInventory,
@@ -16,8 +17,6 @@ import { dataFolderOf } from '@instar/driver/files'
 import type { ProgramJob } from '../launch/environment.js'
 import type { ProgramRunner } from '../processes/program-runner.js'
 import { toPrintableName } from './counter-output.js'
-
-const findingsMax = 20
 
 /**
  * Lists the files that the running release has open for writing, by their names in an inventory. A file outside the data folder, the volumes
@@ -57,7 +56,9 @@ export function findUnusedDatabases(before: DataInventory, after: DataInventory)
   const [wasOpen, isOpen] = [new Set(before.openFiles), new Set(after.openFiles)]
   const isUsed = ({ name, stamp }: DatabaseInventory): boolean =>
     stamp === undefined || stamp !== stamps.get(name) || isOpen.has(name)
-  for (const database of after.databases.filter(each => !isUsed(each) && !backupPath.test(each.name))) {
+  for (const database of after.databases.filter(
+    each => !isUsed(each) && !backupPath.test(each.name) && !nameSuggestsTemporaryData(each.name)
+  )) {
     const [largest] = database.tables
       .filter(each => !nameSuggestsTemporaryData(each.name))
       .sort((a, b) => b.rows - a.rows)
@@ -79,14 +80,14 @@ export function findUnusedDatabases(before: DataInventory, after: DataInventory)
       findings.push({ check: 'unusedDatabase', subject: shorten(database.name), result })
     }
   }
-  return { findings: findings.slice(0, findingsMax), unused }
+  return { findings, unused }
 }
 
-/** Returns the clause for the count's `gaps` that names the unused databases, if there are any. */
-export function describeUnusedDatabases([first, ...more]: readonly string[]): string[] {
-  if (first === undefined) return []
-  const [subject, pronoun] = more.length === 0 ? [' was', 'it'] : [` and ${more.length} more were`, 'them']
-  return [`${shorten(first)}${subject} not counted, because the peer has not seen the new release use ${pronoun}`]
+/** Reports that the count proves nothing about these unused databases. */
+export function describeUnusedDatabases(names: readonly string[]): Finding[] {
+  return names.map(name =>
+    createUncountedFinding('inapplicable', shorten(name), 'the peer has not seen the new release use it')
+  )
 }
 
 /** Whether an open file lies outside the counted data, and its name suggests a database in place of `database`. */

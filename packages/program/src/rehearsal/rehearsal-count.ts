@@ -9,27 +9,37 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import {
   compareInventories,
+  createUncountedFinding,
   formatDuration,
   InstarError,
   isDeclaredLoss,
+  isOpenFailure,
+  limitFindings,
   listDeclaredRows,
   listProgramProcesses,
   listUndeclaredLosses,
   type DataCount,
   type DataCountRequest,
-  type DataInventory
+  type DataInventory,
+  type Finding,
+  type InventoryGap
 } from '@instar/formats'
 import { isUpgradeAtFault } from '@instar/driver'
 import { findAbandonedFiles } from '../count/abandoned-files.js'
-import { lowerToControl } from '../count/control-baseline.js'
+import { listChangedData, lowerToControl } from '../count/control-baseline.js'
 import {
   findAbandonedDatabases,
-  isLargeEnoughToDetectLoss,
+  hasData,
   listFoldersToCount,
   type UpgradeCountContext
 } from '../count/counted-parts.js'
 import { takeFileInventory } from '../count/file-inventory.js'
-import { listGapsForCrashedServers, takeServerInventory, type ServerInventory } from '../count/server-inventory.js'
+import {
+  excuseBrokenServers,
+  listGapsForCrashedServers,
+  takeServerInventory,
+  type ServerInventory
+} from '../count/server-inventory.js'
 import { describeUnusedDatabases, findUnusedDatabases, listOpenFiles } from '../count/unused-databases.js'
 import type { ProgramRunner } from '../processes/program-runner.js'
 import { isInFirstStart } from '../supervisor/queries.js'
@@ -41,23 +51,25 @@ import {
   withOldReleaseOnCopy,
   type RehearsalContext
 } from './rehearsal-copy.js'
+import { measureCopiedDataBytes } from './rehearsal-files.js'
 
 /** What the peer has seen of the new release on the copy, while that release was running. */
 export interface NewReleaseObservation {
   readonly servers: ServerInventory
   /** How long each run of the release has lasted. The first run includes the migration. */
   readonly runsMs: readonly number[]
-  /** The limits of this observation, as clauses for the count's `gaps`. */
-  readonly notes: readonly string[]
+  /** The findings on what this observation has left out. */
+  readonly notes: readonly Finding[]
   /** Set if the release has finished its first start, but has not become ready at its second one. */
   readonly restartFailure?: InstarError
 }
 
-/**
- * How long a release may take to pass its `settled` check, which fails while background work is in progress. The old release has less time,
- * because it has just passed the check on the real data.
- */
-const settleMsMax = { old: 10_000, next: 60_000 }
+/** How long the old release may take to pass its `settled` check on the copy. It has just passed that check on the real data. */
+const oldSettleMs = 10_000
+/** If the old release does not pass that check on the copy, the isolation may be the cause. The new release then gets only this long. */
+const doubtfulSettleMs = 60_000
+/** Background work makes progress if the size of the data changes by this much. */
+const progressBytes = 1024 * 1024
 const settledEveryMs = 250
 /**
  * How long a rehearsal waits before it counts the data, if the release has no `settled` check to signal the end of its background work.
@@ -69,28 +81,34 @@ const settleDelayMs = 1000
  * that this migration lasts for the whole start timeout. Waiting that long would delay a good release too much.
  */
 const firstStartWaitMs = 2000
-const earlyGap = 'later changes in the first start were not counted, because a service has no health check'
-const crashGap = 'the new release was not started a second time, because it has crashed on the copy'
-const restartGap = 'the new release does not start a second time on the copy'
-const serverCountMsMax = 60_000
-const abandonedDatabasesMax = 100
-const unsettledCause = `the new release did not pass its \`settled\` check within ${formatDuration(settleMsMax.next)}`
-/** The data of a release that has not passed its `settled` check is not counted, because an unfinished migration can look like data loss. */
-const unsettled = { servers: { databases: [], gaps: [{ name: '', cause: unsettledCause }] }, runsMs: [], notes: [] }
+/** The most times that the control is repeated while the old release is still deleting from the data in question. */
+const extraControlsMax = 2
+const unfinishedStart = createUncountedFinding(
+  'inapplicable',
+  'later changes in the first start',
+  'a service has no health check'
+)
+const failedRestart = createUncountedFinding(
+  'inapplicable',
+  'the second start',
+  'the new release does not start a second time on the copy'
+)
+const crashRemedy = "Read the new release's output with `instar why`."
 
 /** Whether the rehearsal should count rows and files. It should if counting is enabled, and the copy holds data that a release could lose. */
 export async function shouldCountData(init: RehearsalContext): Promise<boolean> {
   if (init.counts === undefined) return false
   const { parts } = await listFoldersToCount(toCountedUpgrade(init), 'before')
-  const results = await Promise.all(parts.map(each => isLargeEnoughToDetectLoss(each).catch(() => true)))
+  const results = await Promise.all(parts.map(each => hasData(each).catch(() => true)))
   return init.databaseCopies.length > 0 || results.includes(true)
 }
 
 /** Waits until the old release has finished its startup work, and then counts the rows in its database servers. */
 export async function countOldReleaseRows(init: RehearsalContext, runner: ProgramRunner): Promise<ServerInventory> {
   init.onProgress({ stage: 'counting the data' })
-  await awaitSettled(runner, settleMsMax.old, init.signal)
-  return countAtServers(init, runner)
+  const isSettled = await awaitSettled(init, runner, oldSettleMs)
+  const servers = await countAtServers(init, runner)
+  return { ...servers, gaps: excuseBrokenServers(servers.gaps), ...(!isSettled && { isUnsettled: true }) }
 }
 
 /**
@@ -98,11 +116,13 @@ export async function countOldReleaseRows(init: RehearsalContext, runner: Progra
  * releases lose their data only at a restart.
  *
  * @param first the first run: its state, the time at which its migration began, and the function that stops it
+ * @param old what the old release has shown on the copy
  */
 export async function observeNewRelease(
   init: RehearsalContext,
   runner: ProgramRunner,
-  first: { readonly space: string; readonly begunMs: number; readonly stop: () => Promise<void> }
+  first: { readonly space: string; readonly begunMs: number; readonly stop: () => Promise<void> },
+  old: ServerInventory | undefined
 ): Promise<NewReleaseObservation> {
   const [{ signal, overlays, plan, serving }, processes] = [init, runner.started?.processes]
   init.onProgress({ stage: 'counting the data' })
@@ -111,11 +131,15 @@ export async function observeNewRelease(
   // Ignore a crash of the new release here. Crashes are evaluated later, in the trial that follows the real switch.
   await processes?.awaitMigrations(AbortSignal.any([signal, late])).catch(() => signal.throwIfAborted())
   const waitedMs = performance.now() - readyMs
-  if (!(await awaitSettled(runner, settleMsMax.next, signal))) return unsettled
+  const settleMs = old?.isUnsettled ? doubtfulSettleMs : plan.limits.transformMs
+  // An unfinished migration can look like a loss, so the data of an unsettled release is not counted.
+  const reportUnsettled = (): NewReleaseObservation => {
+    const gap = describeUnsettledRelease(runner, old, settleMs)
+    return { servers: { databases: [], gaps: [gap] }, runsMs: [], notes: [] }
+  }
+  if (!(await awaitSettled(init, runner, settleMs))) return reportUnsettled()
   const isEarly = late.aborted && processes?.state.processes.some(isInFirstStart) === true
-  const [runsMs, notes] = [[performance.now() - first.begunMs], isEarly ? [earlyGap] : []]
-  if (runner.running === undefined)
-    return { servers: await countAtServers(init, runner), runsMs, notes: [...notes, crashGap] }
+  const [runsMs, notes] = [[performance.now() - first.begunMs], isEarly ? [unfinishedStart] : []]
 
   // The replay reaches only the first run, and may have made the release open its database.
   const openFiles = await listOpenFiles(runner)
@@ -132,15 +156,38 @@ export async function observeNewRelease(
     return {
       servers,
       runsMs: [...runsMs, 0],
-      notes: [...notes, restartGap],
+      notes: [...notes, failedRestart],
       ...(!isEarly && { restartFailure: thrown })
     }
   }
   // A service without a health check may be busy at each start, so it gets as much time as at its first one.
   await delay(waitedMs, undefined, { signal })
-  if (!(await awaitSettled(runner, settleMsMax.next, signal))) return unsettled
+  if (!(await awaitSettled(init, runner, settleMs))) return reportUnsettled()
   runsMs.push(performance.now() - restartMs)
   return { servers: await countAtServers(init, runner, openFiles), runsMs, notes }
+}
+
+function describeUnsettledRelease(
+  runner: ProgramRunner,
+  old: ServerInventory | undefined,
+  limitMs: number
+): InventoryGap {
+  if (old?.isUnsettled)
+    return { name: '', kind: 'inapplicable', cause: 'neither release passes its `settled` check on the copy' }
+  if (runner.running === undefined)
+    return {
+      name: '',
+      kind: 'undecided',
+      cause: 'the new release has crashed before it passed its `settled` check',
+      remedy: crashRemedy
+    }
+  const cause = `the new release has neither passed its \`settled\` check nor made progress for ${formatDuration(limitMs)}`
+  return {
+    name: '',
+    kind: 'undecided',
+    cause,
+    remedy: 'If its background work needs more time, raise `timing.transformMs`.'
+  }
 }
 
 async function countAtServers(
@@ -148,14 +195,7 @@ async function countAtServers(
   runner: ProgramRunner,
   openedEarlier: readonly string[] = []
 ): Promise<ServerInventory> {
-  const late = new AbortController()
-  const timer = setTimeout(() => late.abort(), serverCountMsMax)
-  const observed = await takeServerInventory(
-    runner,
-    listDeclaredRows(counts?.declared ?? []),
-    AbortSignal.any([signal, late.signal])
-  )
-  clearTimeout(timer)
+  const observed = await takeServerInventory(runner, listDeclaredRows(counts?.declared ?? []), signal)
   signal.throwIfAborted()
   return { ...observed, openFiles: [...openedEarlier, ...(await listOpenFiles(runner))] }
 }
@@ -171,93 +211,126 @@ export async function beginDataCount(
   order: DataCountRequest,
   old: ServerInventory | undefined
 ) {
-  const before = await takeInventory(init, 'before', old)
+  const counted = await takeInventory(init, 'before', old)
   return async (observation: NewReleaseObservation): Promise<() => Promise<DataCount>> => {
     const [next, cause] = [observation.servers, 'the running release has not run on the copy']
-    const unmatched =
+    const excused: InventoryGap[] =
       old === undefined
-        ? next.databases.map(({ name }) => ({ name, cause }))
-        : [...listGapsForCrashedServers(old, next), ...listGapsForCrashedServers(next, old)]
-    const after = await takeInventory(init, 'after', { ...next, gaps: [...next.gaps, ...unmatched] })
-    return () => evaluateCounts(init, order, { before, after }, observation)
+        ? [...next.databases, ...next.gaps.filter(each => each.name !== '')].map(({ name }) => ({
+            name,
+            kind: 'inapplicable',
+            cause
+          }))
+        : excuseBrokenServers(listGapsForCrashedServers(old, next))
+    const crashed = old === undefined ? [] : listGapsForCrashedServers(next, old)
+    const before = { ...counted, gaps: [...counted.gaps, ...excused] }
+    const after = await takeInventory(init, 'after', { ...next, gaps: [...next.gaps, ...crashed] })
+    return () => evaluateCounts(init, order, { before, after, old }, observation)
   }
+}
+
+interface Counts {
+  readonly before: DataInventory
+  readonly after: DataInventory
+  /** The part of `before` that comes from database servers. */
+  readonly old: ServerInventory | undefined
 }
 
 /** Compares the two counts, and runs the control if the new release looks bad. @throws InstarError if only the new release cannot restart */
 async function evaluateCounts(
   init: RehearsalContext,
   order: DataCountRequest,
-  { before, after }: Readonly<Record<'before' | 'after', DataInventory>>,
-  { runsMs, notes, restartFailure }: NewReleaseObservation
+  counts: Counts,
+  observation: NewReleaseObservation
 ): Promise<DataCount> {
+  const { before, after } = counts
   // Search before the control, because the control undoes a migration step that has moved such a database.
-  const abandoned = await listAbandonedDatabases(init, order)
+  const abandoned = await findAbandonedDatabases(toCountedUpgrade(init))
   const count = compareInventories(before, after, order)
-  const isSuspect = restartFailure !== undefined || hasUnconfirmedDataLoss(count, order)
-  const control = isSuspect ? await runControl(init, runsMs) : undefined
-  if (control !== undefined && restartFailure !== undefined) {
-    const { code, message, detail } = restartFailure
-    throw new InstarError(code, `The new release starts once, but not a second time. ${message}`, { detail })
-  }
+  const isSuspect = observation.restartFailure !== undefined || hasUnconfirmedDataLoss(count, order)
   const { findings: losses } =
-    control === undefined ? count : compareInventories(lowerToControl(before, control), after, order)
+    (isSuspect ? await compareWithControl(init, order, counts, observation) : undefined) ?? count
   const { findings: replaced, unused } = findUnusedDatabases(before, after)
   const used = { ...before, databases: before.databases.filter(each => !unused.includes(each.name)) }
   const { counted } = unused.length === 0 ? count : compareInventories(used, after, order)
-  const gaps = [...count.gaps, ...describeUnusedDatabases(unused), ...notes]
-  const findings = [...replaced, ...findAbandonedFiles(before, after), ...losses]
-  return addAbandonedDatabases({ counted, gaps, findings }, abandoned)
+  const others = [
+    ...observation.notes,
+    ...abandoned,
+    ...replaced,
+    ...findAbandonedFiles(before, after),
+    ...describeUnusedDatabases(unused)
+  ]
+  return { counted, gaps: [], findings: limitFindings([...others, ...losses], order.declared) }
 }
 
 /**
- * Runs the old release on the data from before the migration, once for each of these durations, and counts the data that it keeps. Returns
- * undefined if the old release does not start on the copy each time.
+ * Runs the control, and compares the new release's data with the data that the old release keeps. Returns undefined if the old release does
+ * not start on the copy each time. @throws InstarError if only the new release cannot restart
  */
-async function runControl(init: RehearsalContext, runsMs: readonly number[]): Promise<DataInventory | undefined> {
+async function compareWithControl(
+  init: RehearsalContext,
+  order: DataCountRequest,
+  { before, after, old }: Counts,
+  { runsMs, restartFailure }: NewReleaseObservation
+): Promise<DataCount | undefined> {
   if (!mayRunOldReleaseOnCopy(init)) return undefined
   init.log.info('running the old release on the copy, as a control for the count')
   await resetCopyToOldRelease(init)
-  const run = async (): Promise<DataInventory> => {
-    let servers: ServerInventory | undefined
-    for (const [i, runMs] of runsMs.entries())
-      await withOldReleaseOnCopy(init, async runner => {
-        await delay(runMs, undefined, { signal: init.signal })
-        await awaitSettled(runner, settleMsMax.old, init.signal)
-        if (i === runsMs.length - 1) servers = await countAtServers(init, runner)
-      })
-    return takeInventory(init, 'before', servers)
+  let [earlier, count]: [DataInventory, DataCount | undefined] = [before, undefined]
+  for (let round = 0; round <= extraControlsMax; round++) {
+    const control = await ignoreReleaseFailure(init, runControl(init, runsMs, old))
+    if (control === undefined) break
+    if (restartFailure !== undefined) {
+      const { code, message, detail } = restartFailure
+      throw new InstarError(code, `The new release starts once, but not a second time. ${message}`, { detail })
+    }
+    count = compareInventories(lowerToControl(before, control), after, order)
+    // Both releases may work off a queue, and the new one may be a little faster. The old one then needs more time to catch up.
+    const changed = listChangedData(earlier, control)
+    const isInFlux = ({ subject }: Finding): boolean =>
+      isDeclaredLoss(changed, subject) || changed.some(name => isDeclaredLoss([subject], name))
+    if (!listUndeclaredLosses(count, order).filter(isOpenFailure).some(isInFlux)) break
+    earlier = control
   }
-  return ignoreReleaseFailure(init, run())
+  return count
+}
+
+/** Runs the old release once for each of these durations, and counts the data that it keeps. */
+async function runControl(
+  init: RehearsalContext,
+  runsMs: readonly number[],
+  old: ServerInventory | undefined
+): Promise<DataInventory> {
+  let servers: ServerInventory = { databases: [], gaps: [] }
+  for (const [i, runMs] of runsMs.entries())
+    await withOldReleaseOnCopy(init, async runner => {
+      await delay(runMs, undefined, { signal: init.signal })
+      await awaitSettled(init, runner, oldSettleMs)
+      if (i === runsMs.length - 1) servers = await countAtServers(init, runner)
+    })
+  // A server that the control has not seen excuses no loss.
+  const unseen = (old?.databases ?? [])
+    .filter(({ name }) => !servers.databases.some(each => each.name === name))
+    .map(({ name }): InventoryGap => ({ name, kind: 'undecided', cause: 'the control has not counted it' }))
+  return takeInventory(init, 'before', { ...servers, gaps: [...servers.gaps, ...unseen] })
 }
 
 /**
- * Returns the count of a rehearsal that has counted no rows and files, because it was skipped or the data is too small. Abandoned databases
+ * Returns the count of a rehearsal that has counted no rows and files, because no program has run or there is no data. Abandoned databases
  * are still reported, because finding them needs no running program.
  */
 export async function reportUncountedData(init: RehearsalContext, isSkipped: boolean): Promise<DataCount | undefined> {
   if (init.counts === undefined) return undefined
-  const abandoned = await listAbandonedDatabases(init, init.counts)
-  if (isSkipped) return abandoned.findings.length === 0 ? undefined : { counted: {}, ...abandoned }
-  return addAbandonedDatabases(await listOnlyGaps(toCountedUpgrade(init), init.counts), abandoned)
-}
-
-/** Lists the databases in the old image's file system that a new image or a new mount hides. */
-async function listAbandonedDatabases(init: RehearsalContext, { declared }: DataCountRequest) {
-  const { findings: all, gaps } = await findAbandonedDatabases(toCountedUpgrade(init))
-  // List the losses that the authors have not declared first. If the list is too long, the declared losses are then the ones that are cut off.
-  const findings = [false, true]
-    .flatMap(side => all.filter(each => isDeclaredLoss(declared, each.subject) === side))
-    .slice(0, abandonedDatabasesMax)
-  return { findings, gaps }
-}
-
-function addAbandonedDatabases(count: DataCount, { gaps, findings }: Omit<DataCount, 'counted'>): DataCount {
-  return { ...count, gaps: [...new Set([...gaps, ...count.gaps])], findings: [...findings, ...count.findings] }
+  const upgrade = toCountedUpgrade(init)
+  const gaps = isSkipped ? [] : (await listFoldersToCount(upgrade, 'before')).gaps
+  const uncounted = gaps.map(({ name, cause }) => createUncountedFinding('inapplicable', name, cause))
+  const findings = limitFindings([...(await findAbandonedDatabases(upgrade)), ...uncounted], init.counts.declared)
+  return isSkipped && findings.length === 0 ? undefined : { counted: {}, gaps: [], findings }
 }
 
 /** Whether a rehearsal's data count shows a loss that the authors have not declared, and that a second run of the migration might not reproduce. */
 export function hasUnconfirmedDataLoss(count: DataCount | undefined, order: DataCountRequest | undefined): boolean {
-  return listUndeclaredLosses(count, order).some(each => each.check !== 'database')
+  return listUndeclaredLosses(count, order).some(each => isOpenFailure(each) && each.check !== 'database')
 }
 
 /**
@@ -268,14 +341,9 @@ export function mayHaveInterruptedMigration(
   count: DataCount | undefined,
   order: DataCountRequest | undefined
 ): boolean {
-  return (
-    count?.gaps.includes(earlyGap) === true && (count.gaps.includes(restartGap) || hasUnconfirmedDataLoss(count, order))
-  )
-}
-
-async function listOnlyGaps(upgrade: UpgradeCountContext, order: DataCountRequest): Promise<DataCount> {
-  const empty: DataInventory = { databases: [], folders: new Map(), gaps: [] }
-  return compareInventories({ ...empty, gaps: (await listFoldersToCount(upgrade, 'before')).gaps }, empty, order)
+  const has = (note: Finding): boolean =>
+    count?.findings.some(each => each.check === note.check && each.subject === note.subject) === true
+  return has(unfinishedStart) && (has(failedRestart) || hasUnconfirmedDataLoss(count, order))
 }
 
 async function takeInventory(
@@ -296,12 +364,17 @@ async function takeInventory(
   }
 }
 
-/** Waits until the program's `settled` check passes. Returns false if the program exits first, or after `limitMs`. */
-async function awaitSettled(runner: ProgramRunner, limitMs: number, signal: AbortSignal): Promise<boolean> {
+/** Waits until the program's `settled` check passes. Returns false if the program exits first, or makes no progress for `limitMs`. */
+async function awaitSettled({ signal }: RehearsalContext, runner: ProgramRunner, limitMs: number): Promise<boolean> {
   if (runner.started?.job.program.settled === undefined) return delay(settleDelayMs, true, { signal })
-  const endMs = performance.now() + limitMs
+  let last: { readonly atMs: number; readonly bytes: number } | undefined
   while ((await runSettledCheck(runner)) !== undefined) {
-    if (runner.running === undefined || performance.now() > endMs) return false
+    if (runner.running === undefined) return false
+    if (last === undefined || performance.now() > last.atMs + limitMs) {
+      const bytes = await measureCopiedDataBytes(runner.environment)
+      if (last !== undefined && Math.abs(bytes - last.bytes) < progressBytes) return false
+      last = { atMs: performance.now(), bytes }
+    }
     await delay(settledEveryMs, undefined, { signal })
   }
   return true

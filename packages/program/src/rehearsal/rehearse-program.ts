@@ -322,7 +322,7 @@ async function upgradeCopy(
       const { pauseMs, stagesMs } = clock.timings()
       const replay = await replayOnNewRelease(init, runner, replayed)
       const portWaitMs = runner.started?.processes.portWaitMs || undefined
-      const next = counts && (await observeNewRelease(init, runner, { space: spaces.object, begunMs, stop }))
+      const next = counts && (await observeNewRelease(init, runner, { space: spaces.object, begunMs, stop }, observed))
       await stop()
       return { pauseMs: pauseMs + (stopMs ?? 0), stagesMs, replay, portWaitMs, next }
     } finally {

@@ -16,7 +16,7 @@ export async function takeInventoryWithClient(
     const exited = once(child, 'exit').then(() => ({ code: child.exitCode, signal: null, lastStderr: '', uptimeMs: 0 }))
     return { streams: child, exited, kill: () => exited }
   }
-  const limits = { signal: new AbortController().signal, bytesLeft: 1e6, cellsLeft: 1e6 }
+  const limits = { signal: new AbortController().signal, bytesLeft: 1e7, silenceMs: 60_000 }
   const counted = await countDatabase({ dialect, start, declared: listDeclaredRows(declared), ...limits }, 'db')
   return {
     databases: counted.filter(each => 'tables' in each),

@@ -1,6 +1,6 @@
 import { compareInventories, type DataInventory } from '@instar/formats'
 import { expect, it } from 'vitest'
-import { lowerToControl } from '../../src/count/control-baseline.js'
+import { listChangedData, lowerToControl } from '../../src/count/control-baseline.js'
 
 const nothing: DataInventory = { databases: [], folders: new Map(), gaps: [] }
 
@@ -10,7 +10,7 @@ function workers(rows: number, filled = rows, varies = true): DataInventory {
 }
 
 const spool = (files: number): DataInventory => ({ ...nothing, folders: new Map([['data/spool', files]]) })
-const uncounted: DataInventory = { ...nothing, gaps: [{ name: 'data', cause: 'the time ran out' }] }
+const uncounted: DataInventory = { ...nothing, gaps: [{ name: 'data', kind: 'undecided', cause: 'the time ran out' }] }
 
 function listLosses(before: DataInventory, control: DataInventory, after: DataInventory): string[] {
   const { findings } = compareInventories(lowerToControl(before, control), after, { declared: [] })
@@ -22,7 +22,8 @@ it.each<[string, DataInventory, DataInventory]>([
   ['cells', workers(100), workers(100, 0, false)],
   ['different values', workers(100), workers(100, 100, false)],
   ['files', spool(20), spool(2)],
-  ['a folder', spool(20), nothing]
+  ['a folder', spool(20), nothing],
+  ['a table', workers(100), nothing]
 ])('excuses %s that the old release loses too', (_, before, after) => {
   expect(listLosses(before, before, after)).toHaveLength(1)
   expect(listLosses(before, after, after)).toEqual([])
@@ -46,7 +47,16 @@ it('does not expect the data that the old release adds during the control', () =
 it('recognises a move from a table in which other rows expire', () => {
   // Each row adds 7 to the checksum of its table.
   const toTable = (name: string, rows: number) => {
-    const profile = { cells: rows, commonest: 1, checksum: 7 * rows, prefixes: [] }
+    const profile = {
+      cells: rows,
+      distinct: rows,
+      commonest: 1,
+      plain: 0,
+      checksum: 7 * rows,
+      prefixes: [],
+      sample: [],
+      sampledBelow: 0
+    }
     return { name, rows, parents: [], columns: [{ name: 'tag', filled: rows, varies: true, profile }] }
   }
   const limits = (old: number, next: number): DataInventory => ({
@@ -54,4 +64,10 @@ it('recognises a move from a table in which other rows expire', () => {
     databases: [{ name: 'data/app.db', tables: [toTable('limits', old), toTable('limits_v2', next)] }]
   })
   expect(listLosses(limits(8, 2), limits(5, 2), limits(0, 7))).toEqual([])
+})
+
+it('names the tables and folders that the old release is changing', () => {
+  expect(listChangedData(workers(100), workers(90))).toEqual(['workers'])
+  expect(listChangedData(spool(20), spool(19))).toEqual(['data/spool'])
+  expect(listChangedData(workers(100), workers(100))).toEqual([])
 })

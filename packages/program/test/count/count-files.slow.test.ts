@@ -1,7 +1,17 @@
-import { cpSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import {
+  cpSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  truncateSync,
+  writeFileSync
+} from 'node:fs'
+import { basename, dirname, join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
-import { compareInventories, listDeclaredRows } from '@instar/formats'
+import { compareInventories, describeFinding, listDeclaredRows } from '@instar/formats'
 import { expect, it, onTestFinished } from 'vitest'
 import { countFilesAndRows } from '../../src/count/count-files.js'
 import { parseCounterOutputLine, toDataInventory, type CounterOutputLine } from '../../src/count/counter-output.js'
@@ -14,9 +24,8 @@ const numbers = (count: number) =>
 
 function listLines(path: string, foldersMax = 100, names: readonly string[] = []): CounterOutputLine[] {
   const [lines, declared] = [new Array<CounterOutputLine>(), listDeclaredRows(names)]
-  countFilesAndRows(
-    { folders: [{ name: 'data', path }], databases: [], declared, searchMs: 60_000, foldersMax },
-    line => lines.push(parseCounterOutputLine(JSON.stringify(line))!)
+  countFilesAndRows({ folders: [{ name: 'data', path }], databases: [], declared, foldersMax }, line =>
+    lines.push(parseCounterOutputLine(JSON.stringify(line))!)
   )
   return lines
 }
@@ -38,7 +47,7 @@ function crashAfter(sql: string): string {
 function writeFiles(paths: string, root = createTree()): string {
   for (const path of paths.split(' ').map(each => join(root, each))) {
     mkdirSync(dirname(path), { recursive: true })
-    writeFileSync(path, '')
+    writeFileSync(path, basename(path))
   }
   return root
 }
@@ -110,19 +119,30 @@ it('reports an unreadable database as a gap, and counts the others', () => {
   expect(count(root)).toMatchObject({ databases: [{ name: 'data/app' }], gaps: [{ name: 'data/bad' }] })
 })
 
-it('loses only the cells of the largest table if the time ends there', () => {
-  const lines = listLines(crashAfter(`CREATE TABLE a AS ${numbers(100_001)}; CREATE TABLE b AS ${numbers(2)}`))
-  const end = lines.findIndex(each => each.kind === 'cells' && each.table === 'a')
-  expect(toDataInventory(lines.slice(0, end), ['data'], 'it was late')).toMatchObject({
-    databases: [{ tables: [{ rows: 100_001, columns: [] }, { columns: [{ filled: 2 }] }] }],
-    gaps: [{ name: 'data/app/a.*', cause: 'it was late' }]
-  })
+it('reports a database that is damaged only after the migration as a loss', () => {
+  const root = crashAfter(`CREATE TABLE t AS ${numbers(20_000)}`)
+  const before = count(root)
+  truncateSync(join(root, 'app'), 8192)
+  const list = (...both) => compareInventories(...both, { declared: [] }).findings.map(each => each.check)
+  expect(list(before, count(root))).toEqual(['unreadable'])
+  expect(list(count(root), count(root))).toEqual(['countInapplicable'])
+  expect(list(count(root), before)).toEqual(['countInapplicable'])
 })
 
-it('reports a database that it skips for its name', () => {
-  const root = crashAfter('CREATE TABLE t (a)')
-  renameSync(join(root, 'app'), join(root, 'index.db'))
-  expect(count(root)).toMatchObject({ databases: [], gaps: [{ name: 'data/index.db' }] })
+it('has no verdict on a database at which the counter ends', () => {
+  const lines = listLines(crashAfter('CREATE TABLE t (a)')).filter(each => each.kind !== 'database')
+  expect(toDataInventory(lines, ['data']).gaps).toMatchObject([{ name: 'data/app', kind: 'undecided' }])
+})
+
+it('follows files by their content, so that new files hide no deleted ones', () => {
+  const before = count(writeFiles('uploads/a uploads/b uploads/c'))
+  const list = (paths: string) =>
+    compareInventories(before, count(writeFiles(paths)), { declared: [] }).findings.map(describeFinding)
+  expect(list('media/a media/b other/c')).toEqual([])
+  expect(list('assets/x assets/y assets/z')).toEqual(['data/uploads: 3 files before, 0 after'])
+  expect(list('media/a.gz media/b.gz media/c.gz')).toEqual([
+    'data/uploads: 3 files before, 0 after, replaced by data/media'
+  ])
 })
 
 it('follows no link', () => {
@@ -137,8 +157,7 @@ it.for([
   'db/ibdata1 db/shop/items.ibd',
   'CURRENT MANIFEST-000002 OPTIONS-000005 000004.sst',
   'appendonlydir/a.aof.1.base.rdb appendonlydir/a.aof.1.incr.aof appendonlydir/a.aof.manifest',
-  'member/wal/0-0.wal member/snap/1-1.snap',
-  'cache/a tmp/b server.log'
+  'member/wal/0-0.wal member/snap/1-1.snap'
 ])('counts the uploads, but not %s', paths => {
   const { folders } = count(writeFiles(`uploads/a uploads/b ${paths}`))
   expect([...folders].filter(([, files]) => files > 0)).toEqual([['data/uploads', 2]])
@@ -148,8 +167,7 @@ it('reports a database that it cannot read, even if only the new release marks i
   const blocks = 'wal/1 a/meta.json a/chunks/1 b/chunks/1'
   const [before, after] = [count(writeFiles(blocks)), count(writeFiles(`${blocks} chunks_head/1`))]
   expect(compareInventories(before, after, { declared: [] })).toMatchObject({
-    gaps: ['data was not counted, because the peer cannot read this kind of database'],
-    findings: []
+    findings: [{ check: 'countInapplicable', subject: 'data' }]
   })
 })
 

@@ -3,7 +3,7 @@ import { dirname, join } from 'node:path'
 import type { ProgramPlan } from '@instar/formats'
 import { dataPaths } from '@instar/disk'
 import { expect, it } from 'vitest'
-import { findAbandonedDatabases, isLargeEnoughToDetectLoss, listFoldersToCount } from '../../src/count/counted-parts.js'
+import { findAbandonedDatabases, hasData, listFoldersToCount } from '../../src/count/counted-parts.js'
 import { FolderVolumes } from '../../src/files/folder-volumes.js'
 import { listRootVolumeNames } from '../../src/files/roots.js'
 import { createTree, minimalImage, minimalProgram } from '../jobs.js'
@@ -40,15 +40,13 @@ it.for<[string, Files, string?]>([
   ['unless it is transient', { 'var/cache/man/x.db': 'x', 'app/sessions.db': sqlite() }],
   ['unless the system owns it', { 'etc/postfix/virtual.db': 'x', 'var/lib/rpm/rpmdb.sqlite': sqlite() }]
 ])('finds an abandoned database %s', async ([, files, name]) => {
-  expect(await findAbandonedDatabases(createUpgrade(replaced, files))).toMatchObject({
-    findings: name === undefined ? [] : [{ check: 'database', subject: name }],
-    gaps: []
-  })
+  expect(await findAbandonedDatabases(createUpgrade(replaced, files))).toMatchObject(
+    name === undefined ? [] : [{ check: 'database', subject: name }]
+  )
 })
 
 it('keeps a database with its image, unless a new mount hides it', async () => {
-  const find = async (next: ProgramPlan) =>
-    (await findAbandonedDatabases(createUpgrade(next, { 'app/notes': sqlite() }))).findings
+  const find = (next: ProgramPlan) => findAbandonedDatabases(createUpgrade(next, { 'app/notes': sqlite() }))
   expect(await find(old)).toEqual([])
   expect(await find({ ...old, image: { ...minimalImage, mounts: { '/app': { volume: 'data' } } } })).toHaveLength(1)
 })
@@ -63,8 +61,7 @@ it('counts a dropped volume only before the migration, and reports a kept one as
   ])
 })
 
-it('needs three files or the size of a database for a loss', async () => {
-  const folders = [{ a: 'x', b: 'x' }, { a: '', b: '', c: '' }, { a: sqlite() }] as Files[]
-  const answers = folders.map(files => isLargeEnoughToDetectLoss({ name: 'data', folder: write(createTree(), files) }))
-  expect(await Promise.all(answers)).toEqual([false, true, true])
+it('counts a folder with a single small file, but no empty folder', async () => {
+  const answers = [{}, { a: 'x' }].map(files => hasData({ name: 'data', folder: write(createTree(), files) }))
+  expect(await Promise.all(answers)).toEqual([false, true])
 })

@@ -37,10 +37,10 @@ it('counts both layers of an overlay on a muted copy, and copies no file up', ne
 })
 
 it.for([
-  ['took longer', '', 1],
+  ['no progress', '', 1],
   ['process failed', 'missing', 60_000]
-] as const)('returns a gap instead of an error: %s', needs('bubblewrap'), async ([cause, path, limitMs]) => {
+] as const)('has no verdict, and throws no error: %s', needs('bubblewrap'), async ([cause, path, limitMs]) => {
   const parts = [{ name: 'data', folder: join(createTree(), path) }]
   const { gaps } = await takeFileInventory(await createMutedJob(), parts, [], limitMs)
-  expect(gaps).toEqual([{ name: 'data', cause: expect.stringContaining(cause) as string }])
+  expect(gaps).toMatchObject([{ name: 'data', kind: 'undecided', cause: expect.stringContaining(cause) }])
 })

@@ -1,14 +1,25 @@
 import { PassThrough, Readable } from 'node:stream'
 import { expect, it } from 'vitest'
-import {
-  countDatabase,
-  type DatabaseServerAccess,
-  listGapsForCrashedServers
-} from '../../src/count/server-inventory.js'
+import { countDatabase, excuseBrokenServers, listGapsForCrashedServers } from '../../src/count/server-inventory.js'
+import type { DatabaseServerAccess } from '../../src/count/server-statements.js'
 import { postgresqlDialect } from '../../src/count/sql-dialects.js'
 
 const catalog = '["column","","notes","text","text"]\n["table","","notes"]\n["parent","","notes","auth","users"]\n'
-const columns = [{ name: 'text', filled: 2, varies: true }]
+const profile = {
+  cells: 2,
+  distinct: 2,
+  commonest: 1,
+  plain: 0,
+  prefixes: [],
+  checksum: 12,
+  sample: [
+    [5, 1],
+    [7, 1]
+  ],
+  sampledBelow: 2 ** 32
+}
+const counts = ['[3,2,1]', '[2,2,1,0]', '[0,6,1,5]\n[0,8,1,7]']
+const columns = [{ name: 'text', isKey: false, filled: 2, varies: true, profile }]
 const notes = { name: 'db', tables: [{ name: 'notes', rows: 3, declared: [], parents: ['auth.users'], columns }] }
 
 /** Each client prints the next response, or ends with it as its exit code. */
@@ -31,7 +42,7 @@ function count(responses: ReadonlyArray<string | number | Readable>, more: Parti
       start,
       signal: new AbortController().signal,
       bytesLeft: 1000,
-      cellsLeft: 0,
+      silenceMs: 60_000,
       declared: [],
       ...more
     },
@@ -40,11 +51,14 @@ function count(responses: ReadonlyArray<string | number | Readable>, more: Parti
 }
 
 it('counts again after a failed statement, because the program may have dropped a table', async () => {
-  expect(await count([`${catalog}["table","","dropped"]`, 3, catalog, '[3,2,1]'])).toEqual([notes])
+  expect(await count([`${catalog}["table","","dropped"]`, 3, catalog, ...counts])).toEqual([notes])
 })
 
 it.each([
-  ['a second failure', [3, 3], 'has failed'],
+  ['a third failure', [3, 3, 3], 'has failed'],
+  ['a lost connection', [2], 'undecided'],
+  ['a missing profile', [catalog, '[3,2,1]', ''], 'invalid response'],
+  ['a prefix with a control character', [catalog, '[3,2,1]', '[2,2,1,0]\n["a\\u001b","2"]'], 'invalid response'],
   ['a refused login', [71], 'accepts no login'],
   ['a catalog that is no JSON', ['secret'], 'invalid response'],
   ['a long name', [`["table","","${'secret'.repeat(11)}"]`], 'invalid response'],
@@ -59,23 +73,31 @@ it.each([
   expect(text).not.toContain('secret')
 })
 
-it.each([
-  ['a failure', 3],
-  ['a missing line', ''],
-  ['a prefix with a control character', '[2,1,9]\n["a\\u001b","2"]']
-])('keeps the counts after %s in the profiles', async (_, response) => {
-  expect(await count([catalog, '[3,2,1]', response], { cellsLeft: 3 })).toEqual([notes])
+it('profiles a server that cannot find prefixes', async () => {
+  expect(await count([catalog, counts[0], 3, ...counts.slice(1)])).toEqual([notes])
 })
 
-it('ends at its signal, although a process keeps the output open', async () => {
-  const late = new AbortController()
-  const silent = new Readable({ read: () => late.abort() })
-  expect(await count([silent], { signal: late.signal })).toEqual([{ name: 'db', cause: 'the count ran out of time' }])
+it('has no verdict if a silent client runs no statement at the server', async () => {
+  expect(await count([new PassThrough(), '0\n'], { silenceMs: 20 })).toMatchObject([
+    { name: 'db', kind: 'undecided', cause: 'the database server has made no progress' }
+  ])
+})
+
+it('waits for a silent client as long as the server runs its statement', async () => {
+  const slow = new PassThrough()
+  const lastAnswer = new Readable({
+    read() {
+      slow.end(catalog)
+      this.push('1\n')
+      this.push(null)
+    }
+  })
+  expect(await count([slow, '1\n', '1\n', lastAnswer, ...counts], { silenceMs: 100 })).toEqual([notes])
 })
 
 it('reads the tables of PostgreSQL on an overlay only if their copy fits', async () => {
   const onOverlay = { measureRoomBytes: async () => 500 }
-  expect(await count([catalog, '500\n', '[3,2,1]'], onOverlay)).toEqual([notes])
+  expect(await count([catalog, '500\n', ...counts], onOverlay)).toEqual([notes])
   expect(await count([catalog, '501\n'], onOverlay)).toHaveProperty(
     '0.cause',
     'the disk has no room for a copy of the tables'
@@ -84,7 +106,7 @@ it('reads the tables of PostgreSQL on an overlay only if their copy fits', async
 
 it('a crash is a gap only for a process that had databases at the other count', () => {
   const other = { databases: ['db/shop', 'db2/shop'].map(name => ({ name, tables: [] })), gaps: [] }
-  expect(listGapsForCrashedServers({ databases: [], gaps: [], crashed: ['db', 'worker'] }, other)).toEqual([
-    { name: 'db/shop', cause: 'the database server has crashed' }
-  ])
+  const gaps = listGapsForCrashedServers({ databases: [], gaps: [], crashed: ['db', 'worker'] }, other)
+  expect(gaps).toMatchObject([{ name: 'db/shop', kind: 'undecided', cause: 'the database server has crashed' }])
+  expect(excuseBrokenServers(gaps)).toMatchObject([{ kind: 'inapplicable' }])
 })

@@ -3,7 +3,7 @@ import { buildCountStatements, parseTableCounts } from '../../src/count/server-t
 import { mariadbDialect, postgresqlDialect } from '../../src/count/sql-dialects.js'
 
 it('quotes the names from a catalog', () => {
-  const tables = [{ schema: '', name: 'a"`; b', columns: [], parents: [], declared: [] }]
+  const tables = [{ schema: '', name: 'a"`; b', columns: [], keys: [], parents: [], declared: [] }]
   expect(buildCountStatements(postgresqlDialect, tables)).toEqual([
     'select to_json(array[count(*)]) from "public"."a""`; b" where true;'
   ])
@@ -14,10 +14,10 @@ it('quotes the names from a catalog', () => {
 
 it('counts a wide table in several statements, and joins their results', () => {
   const columns = Array.from({ length: 101 }, (_, i) => ({ name: `c${i}`, kind: 'ordered' as const }))
-  const tables = [{ schema: '', name: 'wide', columns, parents: [], declared: [] }]
+  const tables = [{ schema: '', name: 'wide', columns, keys: [], parents: [], declared: [] }]
   expect(buildCountStatements(mariadbDialect, tables).map(each => each.match(/min\(/g)?.length)).toEqual([100, 1])
   expect(parseTableCounts(`[9${',9,0'.repeat(100)}]\n[9,4,1]\n`, tables)?.[0]?.columns.slice(99)).toEqual([
-    { name: 'c99', filled: 9, varies: false },
-    { name: 'c100', filled: 4, varies: true }
+    { name: 'c99', isKey: false, filled: 9, varies: false },
+    { name: 'c100', isKey: false, filled: 4, varies: true }
   ])
 })

@@ -46,8 +46,8 @@ it.each<[string, DataInventory, DataInventory]>([
   ['each tenant has a database', count(tenants, app), count(tenants, empty, 'data/other.db')]
 ])('stops nothing, and does not claim a database, if %s', (_, before, after) => {
   const { findings, unused } = findUnusedDatabases(before, after)
-  expect([findings, describeUnusedDatabases(unused)]).toEqual([
+  expect([findings, describeUnusedDatabases(unused).map(describeFinding)]).toEqual([
     [],
-    [`${app} was not counted, because the peer has not seen the new release use it`]
+    [`${app}: not counted, because the peer has not seen the new release use it`]
   ])
 })
