@@ -1,5 +1,6 @@
 // The contract of `Driver`. Both drivers run the same tests, inside the test's process and without a peer.
 
+import { spawnSync } from 'node:child_process'
 import { readdirSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -13,6 +14,11 @@ import { driversUnderTest } from './subjects.js'
 import { resultsAtCountSeven, setUpDriverTest, switchThroughPlans } from './contract.js'
 
 const { signal } = new AbortController()
+
+/** Whether a process has not exited yet. A child of this process stays a zombie until the event loop runs. */
+function isRunning(pid: number): boolean {
+  return /^[^Z]/.test(spawnSync('ps', ['-o', 'stat=', '-p', `${pid}`], { encoding: 'utf8' }).stdout.trim())
+}
 
 describe.for(driversUnderTest)('the driver of $name', subject => {
   const { plans, start, atSeven } = setUpDriverTest(subject)
@@ -93,6 +99,23 @@ describe.for(driversUnderTest)('the driver of $name', subject => {
     expect(result).toMatchObject({ version: 1 })
     await expect(driver.whileClosed(() => Promise.reject(new Error('no room')))).rejects.toThrow('no room')
     expect(await add(0)).toEqual(resultsAtCountSeven[1])
+  })
+
+  it('reports a crash during a switch once, although the switch replaces the process', async () => {
+    const service = await atSeven()
+    const serving = service.processes()
+    // A class's host crashes while it finishes its calls. A program crashes while the peer prepares the upgrade.
+    const crashesAt: SwitchStage = subject.name === 'classes' ? 'holding' : 'spawned'
+    const onStage = (stage: SwitchStage): void => {
+      if (stage !== crashesAt) return
+      for (const pid of serving) process.kill(pid, 'SIGABRT')
+      while (serving.some(isRunning));
+    }
+    expect(await service.driver.switchTo(plans.broken, { onStage })).toMatchObject({ ok: false, restored: true })
+    await expect
+      .poll(() => service.exits, { timeout: 30_000 })
+      .toMatchObject([{ plan: { object: { version: 1 } }, crash: {}, isReplaced: true }])
+    expect(await service.add(0)).toEqual(resultsAtCountSeven[1])
   })
 
   it('reports an exit and an ordered stop once each, and starts again', async () => {

@@ -44,7 +44,7 @@ const hasFlaw = ({ world, peer }: Facts) =>
 
 /** For each kind of wait, whether its cause exists. The storm has no groups, databases, windows, settings or expiring documents. */
 const causes: Record<Wait['code'], (facts: Facts) => boolean> = {
-  ...{ trust: never, lapsed: never, group: never, lastMember: never, config: never, database: never },
+  ...{ trust: never, lapsed: never, group: never, lastMember: never, config: never, database: never, outage: never },
   ...{ schedule: never, settled: never, busy: never, window: never, closedWindow: never },
   ...{ evaluating: isMoving, measuring: isMoving, asking: isMoving, announcements: isMoving, probation: isMoving },
   ...{ building: isMoving, retry: isMoving, failed: hasFlaw, inconclusive: hasFlaw, verdict: hasFlaw },

@@ -119,7 +119,8 @@ export type {
   EffectOutcome,
   ProgramCheckOutcome,
   RehearsalOutcome,
-  StoredStateVersion
+  StoredStateVersion,
+  ReportedOutage
 } from './state/input.js'
 export type { Now } from './now.js'
 export type { MachineMeasurement } from './state/host-state.js'

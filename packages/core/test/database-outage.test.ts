@@ -20,14 +20,15 @@ function release(version: number): ClassUpgrade {
 
 /** Returns a peer that has version 2 on trial. While its database is down, the program misses its probes, and does not start. */
 function onTrial() {
-  const world = { isDown: (_: SimulatedPeer): boolean => false, isBad: false }
+  const world = { isDown: (_: SimulatedPeer): boolean => false, isBad: false, isReadyAnyway: false, checks: 0 }
   const simulation = new Simulation({
     peers: 1,
     seed: 1,
     config: () => ({ programs: { platform: 'linux-x64' } }),
-    probe: (peer, { version }) => (world.isDown(peer) || (world.isBad && version === 2) ? missed : undefined),
+    probe: (peer, { version }) =>
+      (world.isDown(peer) && !world.isReadyAnyway) || (world.isBad && version === 2) ? missed : undefined,
     faults: {
-      database: peer => world.isDown(peer),
+      database: peer => ++world.checks > 0 && world.isDown(peer),
       switch: (plan, _, peer) => (world.isDown(peer) && plan.rollBack === undefined ? unstarted : undefined)
     }
   })
@@ -70,6 +71,20 @@ describe('a trial whose database is down', () => {
     pass(500)
     expect([phase(), peer.state.host.status]).toEqual(['trial', 'up'])
     pass(120)
+    expect(phase()).toBe('committed')
+  })
+
+  it('waits if the program stays ready without it, and then continues', () => {
+    const { world, peer, phase, pass, announced } = onTrial()
+    pass(300)
+    Object.assign(world, { isDown: () => true, isReadyAnyway: true })
+    pass(700)
+    expect([phase(), peer.state.host.status, announced()?.needs]).toEqual(['trial', 'up', 'outage'])
+    expect(announced()?.reason).toBe('its trial waits until the peer can serve: its database db does not answer')
+    world.isDown = () => false
+    pass(250)
+    expect(phase()).toBe('trial')
+    pass(60)
     expect(phase()).toBe('committed')
   })
 
@@ -119,6 +134,12 @@ describe('a trial whose database is down', () => {
     pass(700)
     expect(phase()).toBe(expected)
   })
+})
+
+it('a trial checks a database that answers only 20 times', () => {
+  const { world, peer, phase } = onTrial()
+  peer.simulation.run(() => phase() === 'committed', 700_000)
+  expect(world.checks).toBe(20)
 })
 
 it('a bad release whose database answers rolls back, and the peer does not stop it first', () => {

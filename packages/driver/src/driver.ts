@@ -108,6 +108,8 @@ export interface ServiceExit {
   readonly cause: string
   /** The name of the process that has exited, if the service is a program with several processes. */
   readonly process?: string | undefined
+  /** Set if the process has exited during a switch, which has taken care of its replacement. The core then only counts the exit. */
+  readonly isReplaced?: true
   /**
    * Details of the crash. Absent if the service was terminated from outside. `suspect` identifies the code that has failed by its revision.
    * `by` is the call that was running.

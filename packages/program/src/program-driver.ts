@@ -46,7 +46,12 @@ import { ExecManager, prepareStateForExec, selectProcessPlan } from './exec.js'
 import { assertLaunchable } from './launch/launch.js'
 import { assertMountsCompatible } from './launch/operator-settings.js'
 import { runReadinessProbe } from './processes/program-checks.js'
-import { createJobDatabases, type ProgramRunner, type RunningProgram } from './processes/program-runner.js'
+import {
+  createJobDatabases,
+  type ProcessCrash,
+  type ProgramRunner,
+  type RunningProgram
+} from './processes/program-runner.js'
 import { ProgramModule } from './program-module.js'
 import { rehearseProgram } from './rehearsal/rehearse-program.js'
 import { decideStopForBackup } from './supervisor/queries.js'
@@ -108,13 +113,18 @@ export class ProgramDriver implements Driver {
   /** The error of the last rollback that still failed after the bad release was stopped. */
   #lastingFailure: ProgramSwitchFailure | undefined
   #hostStart: Promise<void> | undefined
+  /** The crashes that wait for the end of a switch. */
+  readonly #crashes: Array<ProcessCrash & { readonly wasServing: boolean }> = []
 
   constructor(init: ProgramDriverInit) {
     this.#init = init
     this.#cleanup = new BackgroundCleanup(init.runner.gate, init.log)
     this.#module = new ProgramModule(init.host)
     this.#execs = new ExecManager(init.runner)
-    init.runner.onEnded = (exit, isMissing) => void this.#serialize(() => this.#handleCrash(exit, isMissing))
+    init.runner.onEnded = crash => {
+      this.#crashes.push({ ...crash, wasServing: this.#isUp && crash.version === this.#last?.plan.object.version })
+      void this.#serialize(() => this.#handleCrashes())
+    }
     init.runner.onLeft = () =>
       void this.#serialize(
         () => this.serving && this.#last && this.#cleanup.begin(this.#last.program.job, this.#last.meta)
@@ -495,11 +505,21 @@ export class ProgramDriver implements Driver {
       .finally(() => (this.#hostStart = undefined)))
   }
 
-  async #handleCrash(exit: Pick<ServiceExit, 'cause' | 'process' | 'crash'>, isMissing: () => boolean): Promise<void> {
+  async #handleCrashes(): Promise<void> {
     // Yield to the event loop, so that the core receives the result of the last switch first.
     await nextTurn()
-    const plan = this.#last?.plan
-    if (plan === undefined || !isMissing()) return
+    const [plan, crashes] = [this.#last?.plan, this.#crashes.splice(0)]
+    if (plan === undefined) return
+    // A switch may have restarted the crashed processes. Their crash still counts, but only once, because one fault can end several.
+    const replaced = crashes.find(each => each.wasServing && each.version === plan.object.version)?.exit
+    if (replaced !== undefined && this.#isUp && !crashes.some(each => each.isMissing())) {
+      const crash = { ...replaced.crash, suspect: plan.object.revision }
+      this.#reportExit({ ...replaced, plan, crash, isReplaced: true })
+    }
+    for (const { exit, isMissing } of crashes) if (isMissing()) await this.#handleCrash(plan, exit)
+  }
+
+  async #handleCrash(plan: HostPlan, exit: ProcessCrash['exit']): Promise<void> {
     const crash = { ...exit.crash, suspect: plan.object.revision }
     // Report the crash although the service is already down. Otherwise this process might have to wait for the long restart backoff of
     // another process.

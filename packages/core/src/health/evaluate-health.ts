@@ -55,10 +55,10 @@ export interface HealthSignals extends CallHealthSignals<FailedCall> {
 /** The health signals and the timing of the current trial. */
 export interface TrialMonitor extends HealthSignals {
   /**
-   * When the trial began, on the monotonic clock. After a restart, the value is recomputed as the time of the restart minus the time that
+   * When the trial began, on the serving clock. After a restart, the value is recomputed as the time of the restart minus the time that
    * the trial had already run.
    */
-  begunMonoMs: number
+  begunMs: number
   /** The wall clock time at which the trial began, for display. */
   readonly beganAtMs: number
   /** The monotonic time at which the trial's duration was last written to the journal. */
@@ -95,6 +95,8 @@ export interface TrialMonitor extends HealthSignals {
    * that reason.
    */
   hadOutage?: boolean
+  /** The regular check of the program's databases. `silent` names a database that has not responded to the last check. */
+  readonly databaseCheck: { effect?: number | undefined; silent?: string | undefined; lastMonoMs: number }
 }
 
 /** Records that a program has failed its trial, possibly only because its database was down. */
@@ -102,7 +104,6 @@ interface DatabaseOutage {
   readonly cause: Reason
   /** Whether the trial's failure was that the program did not start. */
   readonly isUnstarted: boolean
-  readonly sinceMonoMs: number
   step: 'asking' | 'stopping' | 'waiting'
   /** The name of the unreachable database. Set while the peer waits for the database to respond again. */
   silent?: string
@@ -122,10 +123,11 @@ export function createHealthSignals(): HealthSignals {
   }
 }
 
-export function createTrialMonitor({ wallMs, monoMs }: Now): TrialMonitor {
+/** Creates the monitor of a trial that begins at `begunMs` on the serving clock. At the peer's start, that is the monotonic time. */
+export function createTrialMonitor({ wallMs, monoMs }: Now, begunMs = monoMs): TrialMonitor {
   return {
     ...createHealthSignals(),
-    begunMonoMs: monoMs,
+    begunMs,
     beganAtMs: wallMs,
     writtenMonoMs: monoMs,
     answered: 0,
@@ -136,7 +138,8 @@ export function createTrialMonitor({ wallMs, monoMs }: Now): TrialMonitor {
     doubt: undefined,
     doubtedMs: 0,
     countedMonoMs: monoMs,
-    wasInTime: false
+    wasInTime: false,
+    databaseCheck: { lastMonoMs: -Infinity }
   }
 }
 

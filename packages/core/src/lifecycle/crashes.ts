@@ -30,8 +30,9 @@ import type { PeerState } from '../state/state.js'
 export function handleHostExit(context: StepContext, fact: HostExitedEvent): void {
   const { state, now } = context
   const { host } = state
-  const { plan, cause, suspect, crash, by } = fact
-  if (host.plan?.plan !== plan || host.switching !== undefined) return
+  const { plan, cause, suspect, by } = fact
+  if (host.plan?.plan !== plan) return
+  if (host.switching !== undefined || fact.isReplaced === true) return countExitDuringSwitch(context, host.plan, fact)
   if (fact.isFirstStart === true) endFirstStart(context, 'interrupted')
   if (host.status === 'down' && cause.process !== undefined) {
     // The host is already down, and one fault can terminate several processes of a program. So do not count another crash. But shorten the
@@ -54,14 +55,35 @@ export function handleHostExit(context: StepContext, fact: HostExitedEvent): voi
   const isKnown = (suspect !== undefined || by !== undefined) && !isBackgroundProcessExit(host.plan, cause)
   const pauses = isKnown ? Math.min(host.failures - 1, 1) : host.failures - 1
   host.retryMonoMs = now.monoMs + (pauses === 0 ? 0 : computeBackoffMs(state.config.timing, pauses))
+  blameExit(context, host.plan, fact)
+}
 
+/** Counts the exit of a service during a switch. The peer plans no restart, because the switch starts a process itself. */
+function countExitDuringSwitch(context: StepContext, plan: HostPlan, fact: HostExitedEvent): void {
+  const { host } = context.state
+  const { switching } = host
+  // One fault can end several processes of a program. And a rollback has already judged the code that it removes.
+  if (host.status === 'down' || switching?.hasCountedExit === true || switching?.purpose === 'rollBack') return
+  // The running host builds the state of an upgrade. A crash outside all calls fails that attempt, and says nothing about the running code.
+  if (switching?.purpose === 'upgrade' && (fact.by ?? fact.suspect) === undefined) return restartStablePeriod(context)
+  if (switching !== undefined) switching.hasCountedExit = true
+  host.lastError = fact.cause
+  host.crashes++
+  blameExit(context, plan, fact)
+}
+
+/** Counts an exit against the code that has caused it. An exit with an outside cause only restarts the trial's `stableMs` period. */
+function blameExit(context: StepContext, plan: HostPlan, fact: HostExitedEvent): void {
+  const { state } = context
+  const { host } = state
+  const { cause, suspect, crash, by } = fact
   if (crash !== true && suspect === undefined) {
     recordHostCrash(context, cause)
     return restartStablePeriod(context)
   }
   // If the host cannot name the code that crashed, blame the newest code.
-  const object = host.plan.object.revision
-  const blamed = suspect ?? host.plan.future.at(-1)?.revision ?? object
+  const object = plan.object.revision
+  const blamed = suspect ?? plan.future.at(-1)?.revision ?? object
   if (blamed < object) return handlePastCrash(context, blamed, fact)
   if (blamed > object) {
     handleSimulationCrash(context, blamed, fact, by !== undefined && by.revision < blamed)

@@ -17,6 +17,7 @@ import { restoreUpdates, toUpdateEntry } from './progress/update-progress.js'
 import { recordRollback, recordUpgradeTo } from './upgrade/record-upgrade.js'
 import { findVersionLogMatchingJournal, refreshPeerLineage, rollbackTargetOf } from '../state/history.js'
 import { createTrialMonitor } from '../health/evaluate-health.js'
+import { servingMs } from '../hosting/serving-clock.js'
 import { type CoreEvent, type StoredStateVersion } from '../state/input.js'
 import type { Now } from '../now.js'
 import { discardCommandsBeforeJoin } from './join.js'
@@ -78,6 +79,7 @@ export function restoreStateAtStart(context: StepContext, boot: Extract<CoreEven
   state.epoch = boot.epoch
   state.startedMonoMs = state.downtime.sinceMonoMs = state.host.startingMonoMs = context.now.monoMs
   state.downtime.ms = 0
+  state.downtime.outageMonoMs = context.now.monoMs
   state.clean.dueMonoMs = context.now.monoMs + state.config.timing.cleanEveryMs
   for (const bundle of boot.bundles)
     state.bundles.set(bundle, { status: 'ready', ...initialRetryState, cause: undefined })
@@ -282,7 +284,7 @@ function resumeIntroductions(context: StepContext): void {
   for (const progress of context.state.versions.values()) {
     if (progress.phase === 'probation') progress.phase = 'introducing'
     if (progress.phase === 'fetching' || progress.phase === 'rehearsing') progress.phase = 'known'
-    progress.watchedMonoMs = context.now.monoMs
+    progress.stableSinceMs = context.now.monoMs
     progress.trial = progress.phase === 'trial' ? (progress.trial ?? createTrialMonitor(context.now)) : undefined
   }
 }
@@ -335,7 +337,7 @@ export function buildCompactedJournal(state: Readonly<PeerState>, now: Now): rea
     if (rehearsal.passed !== undefined)
       entries.push({ type: 'rehearsed', ...of, ...toStoredTestResults(rehearsal.passed) })
     if (progress.trial !== undefined)
-      entries.push({ type: 'trial', ...of, ...toCompactTrialEntry(progress.trial, now, progress) })
+      entries.push({ type: 'trial', ...of, ...toCompactTrialEntry(progress.trial, servingMs(state, now), progress) })
     if (progress.firstStart !== undefined || progress.interruptions > 0 || progress.undoNeedsOperator)
       entries.push({ type: 'trial', ...of, ...toFirstStartJournalFields(progress) })
     for (const word of approvalCommands)
@@ -350,7 +352,7 @@ export function buildCompactedJournal(state: Readonly<PeerState>, now: Now): rea
       type: 'trial',
       version,
       chainId: chainId(version),
-      ...toCompactTrialEntry(watch, now),
+      ...toCompactTrialEntry(watch, servingMs(state, now)),
       verdict: 'open'
     })
   }

@@ -24,7 +24,8 @@ import type { CoreEvent, EffectOutcome, Input } from '../state/input.js'
 import { applyOperatorCommand, applyResumeOrders, stopOrResumeVersions } from './orders.js'
 import { evaluateLoadedSimulations } from '../hosting/probation.js'
 import { recordMachineMeasurement } from './introduce/preflight.js'
-import { accumulateDowntime, recordVersionUse, retireByOperatorCommand, retireVersions } from './retire/retire.js'
+import { accumulateDowntime, recordOutage } from '../hosting/serving-clock.js'
+import { recordVersionUse, retireByOperatorCommand, retireVersions } from './retire/retire.js'
 import { cancelUnneededRehearsals, recordStateRehearsal } from './introduce/rehearse-state.js'
 import { changePolicy } from '../state/policy.js'
 import { maybeJoinNetwork, recordSyncedPeer } from './join.js'
@@ -32,7 +33,7 @@ import { runLifecycleRules, type LifecycleRule } from './run-rules.js'
 import { markRosterLoaded, maybeStartServiceEarly } from './early-start.js'
 import { restoreStateAtStart } from './start.js'
 import { canRunLifecycleRules, hasJoined, type PeerState } from '../state/state.js'
-import { advanceDatabaseOutageCheck, handleDatabaseCheckResult } from './trial/database-outage.js'
+import { advanceDatabaseOutageCheck, handleDatabaseCheckResult, maybeCheckDatabases } from './trial/database-outage.js'
 import { endFirstStart } from './trial/first-start.js'
 import { handleProbeResult, sendDueProbes } from './trial/probe.js'
 import { recordCallStats, recordUnreadableData, restartStablePeriod } from './trial/health-signals.js'
@@ -62,7 +63,7 @@ export interface StepResult {
  */
 export function step(state: PeerState, input: Input): StepResult {
   const context = createStepContext(state, input.now)
-  accumulateDowntime(context)
+  accumulateDowntime(context, input.fact === 'suspended' ? input.ms : 0)
   const { rosterRevision } = state
   maybePruneDepartedPeers(context)
   applyFact(context, input)
@@ -145,6 +146,7 @@ const rules: readonly LifecycleRule[] = [
   unlessMultiVersionUpgrade(unlessCodeIsLost(introduceVersions)),
   advanceTrial,
   advanceDatabaseOutageCheck,
+  maybeCheckDatabases,
   retireVersions,
   reconcileHost,
   // This rule comes after `reconcileHost`, so that the host first finishes the previous upgrade. A rehearsal cannot copy the state during a switch.
@@ -294,6 +296,8 @@ function applyFact(context: StepContext, fact: CoreEvent): void {
       return recordCallStats(context, fact)
     case 'machineFault':
       return restartStablePeriod(context)
+    case 'outage':
+      return recordOutage(state, fact.outage)
     case 'switchStage':
       return recordSwitchStage(context, fact)
     case 'stateRehearsed': {
@@ -314,6 +318,7 @@ function applyFact(context: StepContext, fact: CoreEvent): void {
       return
     case 'done':
       return handleEffectOutcome(context, fact.id, fact.outcome)
+    case 'suspended':
     case 'tick':
       return
   }

@@ -187,6 +187,13 @@ const waitDefinitions = {
       [it.approve('% starts the program without waiting')]
     ]
   },
+  // Other peers keep waiting for this one, because the version itself may have caused the outage, for example by filling the disk.
+  outage: {
+    remedy: it => [
+      ['remove the cause; the peer then continues by itself'],
+      [it.phase === 'trial' && it.rollBack('if the version is the cause, % rolls it back')]
+    ]
+  },
   schedule: {
     remedy: it => [[it.supersede('choose another schedule and release a repair with %'), it.goNow('run %')]]
   },

@@ -64,6 +64,10 @@ export interface HostState extends CrashCounts {
         isCancelled: boolean
         /** Why the previous version cannot read the state, if the new host reported this before the switch finished. */
         unreadable?: Reason
+        /** Set once an exit of the service during this switch has been counted. */
+        hasCountedExit?: true
+        /** Set once a failure of the target's simulation object during this switch has been counted. */
+        hasCountedSimulation?: true
       }
     | undefined
   /** The number of consecutive crashes and failed starts, which determines the restart backoff. */

@@ -151,6 +151,7 @@ export type CoreEvent =
    * - `crash` means that the process crashed, as opposed to being killed externally or ending on a full disk.
    * - `isFirstStart` means that the process may have been migrating its data. A second start could skip the rest of that migration.
    * - `by` is the call that was running, if there was one and it is known.
+   * - `isReplaced` means that the process exited during a switch, which has taken care of its replacement.
    */
   | {
       readonly fact: 'hostExited'
@@ -159,6 +160,7 @@ export type CoreEvent =
       readonly suspect?: number
       readonly crash?: true
       readonly isFirstStart?: boolean
+      readonly isReplaced?: true
       readonly by?: FailedCall
     }
   /**
@@ -207,6 +209,10 @@ export type CoreEvent =
     })
   /** A call or probe has failed while the disk was full. The failure was not counted against the version. */
   | { readonly fact: 'machineFault' }
+  /** The running service cannot take calls, for example because the disk is full. If `outage` is undefined, it can again. */
+  | { readonly fact: 'outage'; readonly outage: ReportedOutage | undefined }
+  /** The peer's process has not run for this long, for example because its machine was suspended. No other event may precede this one. */
+  | { readonly fact: 'suspended'; readonly ms: number }
   /**
    * The replacement of the host process has reached a new stage. `awaitsTransfers` is set if the peer now waits for requests whose bodies
    * are still being transferred. `writesOutside` is set if migration steps begin that can write data outside the snapshot.
@@ -234,6 +240,13 @@ export type CoreEvent =
   | { readonly fact: 'clean' }
   | { readonly fact: 'done'; readonly id: number; readonly outcome: EffectOutcome }
   | { readonly fact: 'tick' }
+
+/** Why a running service cannot take calls. */
+export interface ReportedOutage {
+  readonly cause: Reason
+  /** Set if the peer itself holds the calls, so that the outage ends by itself. */
+  readonly isPlanned?: true
+}
 
 /** The result of an effect. The core ignores results with an unknown or old id. */
 export type EffectOutcome =

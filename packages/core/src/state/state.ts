@@ -14,6 +14,7 @@ import type {
   WaitKind,
   WaveWaitReason
 } from '@instar/formats'
+import type { ReportedOutage } from './input.js'
 import type { SimulationFault } from './journal-entries.js'
 import { emptyCallStats, type HealthSignals, type TrialMonitor } from '../health/evaluate-health.js'
 import { Roster } from '../roster/roster.js'
@@ -149,8 +150,16 @@ export interface PeerState {
   givesUpLostCode?: true | undefined
   /** For each version, when it was last called. */
   quiet: Map<number, VersionIdleState>
-  /** The total time without a serving host, from the peer's start to the last call of `step`. */
-  readonly downtime: { ms: number; sinceMonoMs: number; lookMonoMs: number }
+  /** The state of the serving clock; see serving-clock.ts. */
+  readonly downtime: {
+    /** The total length of all outages, from the peer's start at `sinceMonoMs` to the last call of `step` at `lookMonoMs`. */
+    ms: number
+    sinceMonoMs: number
+    lookMonoMs: number
+    /** When the current outage began. */
+    outageMonoMs: number
+    reported?: ReportedOutage | undefined
+  }
   /** Whether the peer has started, but its roster still lacks stored announcements. */
   isLoadingRoster: boolean
   /** The monotonic time at which the lifecycle rules began to run. */
@@ -311,11 +320,8 @@ export interface VersionProgress {
   lack: ResourceShortage | undefined
   /** A message that lists the configuration values that the rehearsal lacked. The upgrade is paused until the operator changes a value. */
   neededConfig: Reason | undefined
-  /**
-   * The monotonic time at which the peer began to monitor the version. This is when the probation began, or when the trial's `stableMs`
-   * period began.
-   */
-  watchedMonoMs: number
+  /** When the probation or the trial's `stableMs` period began, on the serving clock. */
+  stableSinceMs: number
   rehearsal: VersionRehearsalState
   /** The health statistics that decide whether the trial passes (§15). Set only during the trial. */
   trial: TrialMonitor | undefined
@@ -413,7 +419,7 @@ export interface VersionIntroductionWaitState {
 /** Records when calls last used one version. */
 export interface VersionIdleState {
   /**
-   * When the version became idle, measured on the `servingMs` clock, which pauses while the host is down. The value can be earlier than the
+   * When the version became idle, measured on the `servingMs` clock, which pauses during an outage. The value can be earlier than the
    * peer's last start, because the peer restores the idle time after a restart.
    */
   fromMs: number
@@ -486,7 +492,7 @@ export function createPeerState(config: PeerConfig): PeerState {
     oldStates: undefined,
     bundles: new Map(),
     quiet: new Map(),
-    downtime: { ms: 0, sinceMonoMs: 0, lookMonoMs: 0 },
+    downtime: { ms: 0, sinceMonoMs: 0, lookMonoMs: 0, outageMonoMs: 0 },
     isLoadingRoster: false,
     startedMonoMs: 0,
     idleUntilMonoMs: -Infinity,

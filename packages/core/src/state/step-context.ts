@@ -102,7 +102,7 @@ export function createVersionProgress(version: number, phase: Phase, wallMs: num
     hasFailedEarly: false,
     lack: undefined,
     neededConfig: undefined,
-    watchedMonoMs: 0,
+    stableSinceMs: 0,
     rehearsal: createRehearsalState(),
     trial: undefined,
     probe: { effect: undefined, nextMonoMs: 0, before: undefined }

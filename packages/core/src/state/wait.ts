@@ -10,7 +10,7 @@ export type GateName = (typeof gateNames)[number]
 /** The waits that need a person. `advice.ts` has their remedies. Peers announce these codes in the field `needs`, so never rename one. */
 export type ProblemWaitCode =
   | ('trust' | 'failures' | 'documents' | 'contact' | 'lapsed' | 'group')
-  | ('machine' | 'steps' | 'config' | 'download' | 'lostCode' | 'rehearsal' | 'attempt' | 'database')
+  | ('machine' | 'steps' | 'config' | 'download' | 'lostCode' | 'rehearsal' | 'attempt' | 'database' | 'outage')
   | ('schedule' | 'pause' | 'settled' | 'window' | 'verdict')
 
 /** The waits for a decision of the authors or the operator. The status reports a halt, a failure or an inconclusive result separately. */

@@ -191,6 +191,11 @@ export class HostManager {
           this.#adoptServingHost(next)
         },
         onEnding: host => this.#end(host),
+        // The core knows the new host only once it has the result of the switch.
+        onLost: host =>
+          host === this.#lastServed?.host
+            ? this.#reportCrashInSwitch(host)
+            : void setImmediate(() => this.#reportCrashInSwitch(host)),
         onStage: (stage, detail) => {
           try {
             options.onStage?.(stage, detail)
@@ -434,6 +439,16 @@ export class HostManager {
       const { cause, kind, blame, by } = diagnosis
       this.#init.onExit({ plan: host.plan, cause, crash: kind && { suspect: blame?.revision, by } })
     })
+  }
+
+  /** Reports the exit of a host that a switch has lost, unless the host was killed by the switch or from outside. */
+  #reportCrashInSwitch(host: HostProcess): void {
+    const diagnosis = this.#exits.diagnosisOf(host)
+    if (diagnosis?.kind === undefined || this.#stopped) return
+    const { cause, blame, by } = diagnosis
+    this.#init.log.warn({ plan: host.plan.plan, cause }, 'the host process crashed during a switch')
+    this.#faults.reportHostExit(diagnosis, host)
+    this.#init.onExit({ plan: host.plan, cause, crash: { suspect: blame?.revision, by }, isReplaced: true })
   }
 
   /**

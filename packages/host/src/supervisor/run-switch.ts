@@ -41,6 +41,8 @@ export interface HostSwitchInit {
   /** Runs after the old host has closed the state, and before the new host opens it. */
   readonly whileClosed?: (() => Promise<void>) | undefined
   readonly onEnding: (host: HostProcess) => void
+  /** Runs after the exit of a host that the switch has lost and replaces: the old one while it finished its calls, or the new one. */
+  readonly onLost: (host: HostProcess) => void
   readonly onStage: SwitchOptions['onStage']
 }
 
@@ -118,6 +120,7 @@ export async function runHostSwitch(init: HostSwitchInit): Promise<SwitchResult>
     const old = init.take()
     reached('holding')
     if (old !== undefined) await drainAndCloseHost(old.host, log, reached)
+    if (old?.host.alive === false) init.onLost(old.host)
     await init.whileClosed?.()
 
     const serving = await open(next, { signal, onStage: reached })
@@ -150,6 +153,7 @@ export async function runHostSwitch(init: HostSwitchInit): Promise<SwitchResult>
       const again = await startAgain(plan)
       if (again !== undefined) {
         serve(again)
+        if (next !== undefined) init.onLost(next)
         return { ok: true, meta: again.meta, building: again.host.building, timings: clock.timings() }
       }
     }

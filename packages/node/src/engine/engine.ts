@@ -40,6 +40,8 @@ export interface EngineInit {
 /** The journal is compacted only if it is larger than this. */
 const journalBytesMax = 1024 * 1024
 const journalRetryMsDefault = 2000
+/** A process that shows no sign of life for this long has been suspended, and could serve no call. */
+const suspendedMsMin = 3000
 
 /**
  * Connects the core to the outside world (§11). The core is the pure function `step`, which makes all of the peer's decisions. The engine
@@ -55,6 +57,7 @@ export class Engine {
   #wakeTimer: NodeJS.Timeout | undefined
   #change: NodeJS.Immediate | undefined
   #queueTail: Promise<void> = Promise.resolve()
+  #beatMonoMs: number | undefined
 
   /**
    * Creates the engine. Its method `input` throws InvariantViolation if an event contradicts the core's state. The process must restart
@@ -70,7 +73,20 @@ export class Engine {
    * another peer never makes this method throw.
    */
   input(fact: CoreEvent): void {
+    // After a suspension, any timer or socket may run first. The core must hear of the suspension before it sees the later time.
+    if (this.#beatMonoMs !== undefined) this.beat()
     for (const each of this.#init.faults?.filter(fact) ?? [fact]) this.#handle(each)
+  }
+
+  /**
+   * Notes that the process runs, and tells the core if it has been suspended since the last note. After the first call, call it every
+   * second. The monotonic clock does not reveal a suspension: it keeps running on macOS, in a paused container, and after SIGSTOP.
+   */
+  beat(): void {
+    const monoMs = this.#init.monoMs()
+    const ms = monoMs - (this.#beatMonoMs ?? monoMs)
+    this.#beatMonoMs = monoMs
+    if (ms >= suspendedMsMin) this.#handle({ fact: 'suspended', ms })
   }
 
   /** The core's current state. Do not modify or cache it: the next call of `input` invalidates it. */

@@ -300,6 +300,7 @@ export class Peer extends PeerEventTarget {
     this.#followNeighbours()
     await parts.dataWatch.start()
     await this.#startCoreWithRoster()
+    parts.outages.start()
     this.startEvents()
     sync.onSynced((peer, isNewcomer) => {
       // Report the sync only after the neighbours' certificates have been checked against the new trust documents. A new peer then picks
@@ -489,6 +490,7 @@ export class Peer extends PeerEventTarget {
       parts.memberCalls.drain()
     ])
     parts.health.stop()
+    parts.outages.stop()
     parts.load.stop()
     await parts.stateRehearsals.stop()
     parts.spentHost.stop()

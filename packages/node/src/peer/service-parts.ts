@@ -38,6 +38,7 @@ import { buildOwnRpcHello, listRevokedPeersForHello, redactMembershipFromHello }
 import { measureMachineResources } from './machine.js'
 import { createProxyForMemberCalls } from './member-parts.js'
 import type { NetworkComponents } from './network-parts.js'
+import { OutageMonitor } from './outage-monitor.js'
 import { EffectRunner } from '../engine/perform.js'
 import { isVersionForbidden, StateRehearsalCoordinator } from '../engine/state-rehearsals.js'
 
@@ -105,12 +106,13 @@ function createHostProcessComponents(
   const faultRecord = new MethodFaultLog(wallMs)
   events.on('fault', fault => faultRecord.add(fault))
   const hostRecord = new HostPidRegistry(paths.hosts, log)
-  const onExit = ({ plan, cause, process, crash }: ServiceExit): void => {
+  const onExit = ({ plan, cause, process, crash, isReplaced }: ServiceExit): void => {
     const isCrash = crash !== undefined && !health.exemptIfDiskFault()
     const blame = isCrash
       ? { crash: true as const, ...omitUndefined(crash) }
       : omitUndefined({ isFirstStart: crash?.isFirstStart })
-    input({ fact: 'hostExited', plan: plan.plan, cause: createFailureReason('hostEnded', cause, process), ...blame })
+    const reason = createFailureReason('hostEnded', cause, process)
+    input({ fact: 'hostExited', plan: plan.plan, cause: reason, ...blame, ...omitUndefined({ isReplaced }) })
   }
   const shared = { scratch, onExit, dataProblem: () => dataWatch.findProblem() }
   const members = watchMembers(foundation, admission, () => {
@@ -205,6 +207,18 @@ function createHostProcessComponents(
     now: monoMs
   })
   events.on('hostBroken', () => spentHost.handleWriteFailure())
+  const outages = new OutageMonitor({
+    condition: () => ({
+      writeError: host.broken(),
+      isDiskFull: dataWatch.isDiskFull,
+      isCopy: run.findCommandRejection() !== undefined,
+      holdsCalls: engine.state.host.status === 'up' && !driver.serving
+    }),
+    input,
+    beat: () => engine.beat()
+  })
+  events.on('hostBroken', () => outages.check())
+  events.on('stateChanged', () => outages.onStateChanged())
 
   return {
     bundles,
@@ -219,6 +233,7 @@ function createHostProcessComponents(
     host,
     hostStats,
     spentHost,
+    outages,
     members,
     memberCalls,
     connectMembers,

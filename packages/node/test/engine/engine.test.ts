@@ -54,6 +54,26 @@ test('a caller gets an error while the journal cannot be written, and the entry 
   await engine.stop()
 })
 
+test('the core hears of a suspension before the first event that follows it', async () => {
+  let monoMs = 0
+  const engine = new Engine({
+    config,
+    journal: { bytes: 0, append: async () => undefined, compact: async () => undefined },
+    perform: () => undefined,
+    onChange: () => undefined,
+    wallMs: () => 0,
+    monoMs: () => monoMs,
+    log: pino({ enabled: false })
+  })
+  engine.input({ fact: 'start', epoch: 1, entries: [], found: undefined, bundles: [] })
+  engine.state.host.status = 'up'
+  for (; monoMs <= 5000; monoMs += 1000) engine.beat()
+  monoMs = 65_000
+  engine.input({ fact: 'tick' })
+  expect(engine.state.downtime.ms).toBe(60_000)
+  await engine.stop()
+})
+
 test('the log omits the hint of a finding, because a hint quotes stored values', () => {
   const lines: string[] = []
   const findings = [{ check: 'rows', subject: 'options', result: 'lost rows', hint: 'name begins with alice' }] as const

@@ -36,6 +36,14 @@ import { ProgramProcesses, type CheckName, type ReadyProcess } from './program-p
 import type { ProgramWatchdog } from './program-watchdog.js'
 import type { ReadinessFailure } from './readiness.js'
 
+/** The crash of one process of a program. */
+export interface ProcessCrash {
+  readonly exit: Pick<ServiceExit, 'cause' | 'process' | 'crash'>
+  readonly version: number
+  /** Returns true while the process is still down, unless the peer has stopped the program. */
+  readonly isMissing: () => boolean
+}
+
 /** One run of a program. It lasts from the moment when all its processes are up until one of them exits. */
 export interface RunningProgram {
   readonly job: ProgramJob
@@ -73,8 +81,8 @@ export class ProgramRunner {
   readonly environment: ProgramEnvironment
   /** Called before a program starts and when its configuration changes, so that the peer can update its listeners. */
   onEndpoints: ((program: ProgramPlan, endpoints: readonly BoundEndpoint[]) => Promise<void>) | undefined
-  /** Called when a process has crashed. `isMissing` returns true while that process is still down, unless the peer has stopped the program. */
-  onEnded: ((exit: Pick<ServiceExit, 'cause' | 'process' | 'crash'>, isMissing: () => boolean) => void) | undefined
+  /** Called when a process has crashed. */
+  onEnded: ((crash: ProcessCrash) => void) | undefined
   /** Called when the old release of an overlap has exited. */
   onLeft: (() => void) | undefined
   /** Set while a rehearsal runs. The rehearsal uses the unfinished snapshots that were prepared for the upgrade to `version`. */
@@ -407,7 +415,9 @@ export class ProgramRunner {
     if (spec.isCalled) over.addEventListener('abort', () => replaced.signal.aborted || this.gate.hold())
     const named = omitUndefined({ process: findProcessLabel(job) })
     const isMissing = (): boolean => this.#current?.processes.runs.includes(process) === true
-    void process.crashed.then(({ cause, ...crash }) => this.onEnded?.({ cause, ...named, crash }, isMissing))
+    void process.crashed.then(({ cause, ...crash }) =>
+      this.onEnded?.({ exit: { cause, ...named, crash }, version, isMissing })
+    )
     const watched = { version, ...named, isReplicated: program.replicated === true, restart: fail }
     const answers = (): number => endpoints.reduce((sum, { name }) => sum + this.gate.responseCountAt(name), 0)
     const check = (): Promise<ReadinessFailure | undefined> => processes.checkProcess(process)

@@ -63,7 +63,7 @@ function jobWith(options: Partial<ProgramPlan> = {}) {
   return runner.createJob({ version: 1, program: { ...stack, ...options } }, { limits, values: {}, signal })
 }
 
-const nextEnd = () => new Promise(resolve => (runner.onEnded = resolve))
+const nextEnd = () => new Promise(resolve => (runner.onEnded = ({ exit }) => resolve(exit)))
 const pathOf = (name: string) => join(folder, 'data', name)
 const order = async () => (await readFile(pathOf('order'), 'utf8')).trim().replaceAll('\n', ' ')
 const kill = async (name: string) => process.kill(Number(await readFile(pathOf(`${name}.pid`), 'utf8')), 'SIGKILL')

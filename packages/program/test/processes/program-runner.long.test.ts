@@ -127,7 +127,7 @@ it('says how a program has died, and aborts a request that is never released', a
   const job = jobWith({}, { drainMs: 1 })
   const { pid } = await started(job)
   runner.release(plan)
-  const cause = new Promise(resolve => (runner.onEnded = resolve))
+  const cause = new Promise(resolve => (runner.onEnded = ({ exit }) => resolve(exit)))
   const onCut = vi.fn()
   runner.gate.enter(1, onCut)
   process.kill(pid, 'SIGKILL')

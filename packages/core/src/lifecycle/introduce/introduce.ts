@@ -8,7 +8,6 @@ import {
   embedReasonInSentence,
   findClassUpgrade,
   findReasonToWaitForWave,
-  formatDuration,
   hasWaves,
   type HostPlan,
   isFailurePhase,
@@ -38,9 +37,11 @@ import { findUnrunnableVersion, findUnrunnableWait, listRequiredBundles } from '
 import { rollbackTargetOf } from '../../state/history.js'
 import {
   failIntroduction,
+  findProbationWait,
   isSimulationDisabled,
   isSimulationUnloaded,
-  maybeReloadSimulation
+  maybeReloadSimulation,
+  wakeAtEndOfProbation
 } from '../../hosting/probation.js'
 import type { LoadOutcome } from '../../state/input.js'
 import { maybeMeasureMachineResources, recheckResourceShortage, requireResources } from './preflight.js'
@@ -245,23 +246,6 @@ function createRetryWait({ isRehearsed, attempt, cause }: VersionProgress): Wait
     isRehearsed ? `an attempt failed: ${clause}` : `its rehearsal could not run: ${clause}; it is retried`
   )
   return { code: attempt > 1 ? 'rehearsal' : 'testing', reason, cause: reason }
-}
-
-function findProbationWait(state: PeerState, progress: VersionProgress, now: Now): Wait | undefined {
-  const { probationMs = 0 } = upgradeOf(state, progress) ?? {}
-  if (state.host.status === 'down') return createHostDownWait(state)
-  if (!isProbationExtended(progress) && now.monoMs >= progress.watchedMonoMs + probationMs) return undefined
-  return { code: 'probation', reason: `watching the new code for crashes for ${formatDuration(probationMs)}` }
-}
-
-function wakeAtEndOfProbation(context: StepContext, progress: VersionProgress): void {
-  const endMonoMs = progress.watchedMonoMs + (upgradeOf(context.state, progress)?.probationMs ?? 0)
-  if (!isProbationExtended(progress) && context.now.monoMs < endMonoMs) wakeAtMonotonicTime(context, endMonoMs)
-}
-
-/** A failed probe extends the probation, until a later probe succeeds or so many probes have failed that the version fails. */
-function isProbationExtended({ probation, missedProbation }: VersionProgress): boolean {
-  return probation.probes.missed > 0 && !probation.missedBefore && !missedProbation
 }
 
 /**

@@ -22,16 +22,11 @@ import { findTrustWait } from '../../gates/trust-gate.js'
 import type { Wait } from '../../state/wait.js'
 import { hasService, type RosterEntry } from '../../roster/entry.js'
 import { listMatchingPeers } from '../../gates/peer-queries.js'
+import { servingMs, wakeAtServingTime } from '../../hosting/serving-clock.js'
 import type { Now } from '../../now.js'
 import { lowestRunnableVersion, wasVersionSkipped } from '../../state/history.js'
 import type { PeerState, VersionIdleState } from '../../state/state.js'
-import {
-  createVersionProgress,
-  setPhase,
-  wakeAtMonotonicTime,
-  wakeAtWallClockTime,
-  type StepContext
-} from '../../state/step-context.js'
+import { createVersionProgress, setPhase, wakeAtWallClockTime, type StepContext } from '../../state/step-context.js'
 import { isVersionOfOtherChannel, isVersionSkippedByThisPeer } from '../../state/upgrade-path.js'
 import type { AdmittedPeerSnapshot } from '../../roster/roster-queries.js'
 import { findFaultThatRetiredVersion, findSimulationFault } from '../../hosting/past-failures.js'
@@ -64,7 +59,7 @@ export function retireVersions(context: StepContext): void {
       if (status.notAfterMs !== undefined && status.notAfterMs > context.now.wallMs)
         wakeAtWallClockTime(context, status.notAfterMs)
       if (status.quietLeftMs !== undefined && status.quietLeftMs > 0)
-        wakeAtMonotonicTime(context, context.now.monoMs + status.quietLeftMs)
+        wakeAtServingTime(context, servingMs(context.state, context.now) + status.quietLeftMs)
       return
     }
     const fault = findSimulationFault(state, version, context.now)
@@ -314,23 +309,10 @@ function listPathUpgrades({ log, lineage, lowest, running }: PeerState): PathUpg
 // - Downtime of the peer or its host must not count, because no caller could reach the version then.
 // - A clock that jumps must not make the quiet time longer.
 //
-// All times below therefore come from `servingMs`, a clock that pauses while the host is down.
+// All times below therefore come from `servingMs`, a clock that pauses while the peer cannot serve.
 
 /** How often the peer writes a version's idle time to the journal. A restart loses at most this much idle time. */
 const quietWriteEveryMs = 3_600_000
-
-/** Reads a monotonic clock that pauses while the host is down. It starts out equal to the ordinary monotonic clock. */
-function servingMs({ downtime }: Readonly<PeerState>, { monoMs }: Now): number {
-  return monoMs - downtime.ms
-}
-
-/** If no host is running, adds the time since the previous lifecycle step to the service's downtime. */
-export function accumulateDowntime({ state, now }: StepContext): void {
-  const { downtime, host } = state
-  // Other peers cannot call while the roster is being loaded.
-  if (host.status !== 'up' || state.isLoadingRoster) downtime.ms += now.monoMs - downtime.lookMonoMs
-  downtime.lookMonoMs = now.monoMs
-}
 
 /** Returns when a version was last called. If no call is known, the version counts as unused since the process started. */
 function lastUseOf({ quiet, downtime }: Readonly<PeerState>, version: number): Readonly<VersionIdleState> {
@@ -374,7 +356,7 @@ function maybePersistIdleTime(context: StepContext, version: number): void {
   state.quiet.set(version, quiet)
   const dueInMs = Math.max(quiet.writtenMs, quiet.fromMs) + quietWriteEveryMs - servingMs(state, now)
   if (dueInMs <= 0) writeIdleTimeToJournal(context, version, quiet)
-  else wakeAtMonotonicTime(context, now.monoMs + dueInMs)
+  else wakeAtServingTime(context, servingMs(state, now) + dueInMs)
 }
 
 function writeIdleTimeToJournal({ state, now, entries }: StepContext, version: number, quiet: VersionIdleState): void {

@@ -7,6 +7,7 @@ import {
   type TrialMonitor
 } from '../../health/evaluate-health.js'
 import { findPostCommitMonitoring } from '../../hosting/monitored-version.js'
+import { servingMs } from '../../hosting/serving-clock.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
 import type { StepContext } from '../../state/step-context.js'
 import { appendTrialEntry, applyAfterCommitVerdict, toCompactTrialEntry } from './trial-journal.js'
@@ -73,7 +74,10 @@ export function restartMonitoringAfterCommit(context: StepContext, version: numb
 
 function recordOpenVerdict(context: StepContext, version: number, watch: TrialMonitor): void {
   applyAfterCommitVerdict(context.state, version, 'open', watch)
-  appendTrialEntry(context, version, { ...toCompactTrialEntry(watch, context.now), verdict: 'open' })
+  appendTrialEntry(context, version, {
+    ...toCompactTrialEntry(watch, servingMs(context.state, context.now)),
+    verdict: 'open'
+  })
 }
 
 function recordFinalVerdict(context: StepContext, version: number, verdict: 'passed' | 'waived'): void {

@@ -15,6 +15,7 @@ import { appendTrialEntry, toCallStatsJournalFields } from './trial-journal.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
 import type { StepContext } from '../../state/step-context.js'
 import { findMonitoredVersion } from '../../hosting/monitored-version.js'
+import { servingMs } from '../../hosting/serving-clock.js'
 import { evaluateHealthAfterCommit } from './after-commit.js'
 import { evaluateFailingRoutes, evaluateResponseStats, type InconclusiveTrial } from '../../health/inconclusive.js'
 
@@ -97,12 +98,12 @@ export function recordTrialCrash(context: StepContext, cause: Reason, call?: Fai
 }
 
 /**
- * Restarts the period (`stableMs`) for which a version on trial must run without faults. The period also restarts after a fault of the
- * machine, although such a fault does not count against the version.
+ * Restarts the period (`stableMs`) for which a version on trial must run without faults. The period also restarts after a failure that does
+ * not count against the version, such as a kill from outside. The version may still have caused it, for example by using too much memory.
  */
 export function restartStablePeriod({ state, now }: StepContext): void {
   const progress = state.versions.get(state.running)
-  if (progress?.phase === 'trial') progress.watchedMonoMs = now.monoMs
+  if (progress?.phase === 'trial') progress.stableSinceMs = servingMs(state, now)
 }
 
 /**

@@ -14,6 +14,7 @@ import {
 } from '@instar/formats'
 import type { TrialMonitor } from '../../health/evaluate-health.js'
 import { effectiveRollbackMode, hasAbandonedRollback } from '../../hosting/goal.js'
+import { servingMs } from '../../hosting/serving-clock.js'
 import { resetCrashCounts } from '../../hosting/supervise.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { findReasonToStopVersion } from '../../state/stop.js'
@@ -79,8 +80,8 @@ export function maybeCancelRollbackAndResumeTrial(context: StepContext): boolean
   if (progress === undefined || trial === undefined || findReasonToStopVersion(state, state.running) !== undefined)
     return false
   setPhase(context, state.running, 'trial')
-  Object.assign(progress, { trial, cause: undefined, watchedMonoMs: now.monoMs })
-  appendTrialEntry(context, state.running, toCompactTrialEntry(trial, now, progress))
+  Object.assign(progress, { trial, cause: undefined, stableSinceMs: servingMs(state, now) })
+  appendTrialEntry(context, state.running, toCompactTrialEntry(trial, servingMs(state, now), progress))
   state.host.startingMonoMs = now.monoMs
   state.host.downSince = state.running
   return true

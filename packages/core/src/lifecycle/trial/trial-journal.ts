@@ -10,6 +10,7 @@ import {
 } from '@instar/formats'
 import type { JournalEntry } from '../../state/journal-entries.js'
 import { createTrialMonitor, type CallHealthSignals, type TrialMonitor } from '../../health/evaluate-health.js'
+import { isServing, servingMs } from '../../hosting/serving-clock.js'
 import type { Now } from '../../now.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../../state/state.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
@@ -18,7 +19,7 @@ import { wakeAtMonotonicTime, type StepContext } from '../../state/step-context.
 // The journal stores when a trial began, its baseline, its crashes and all decisions (§11). It does not store the calls and probes during
 // the trial, so these are counted from zero after a restart.
 //
-// The journal also stores how long the trial has lasted, without the peer's downtime. This is a duration, so a clock jump cannot make the
+// The journal also stores how long the trial has lasted, on the serving clock. This is a duration, so a clock jump cannot make the
 // trial commit or time out early.
 
 type TrialEntryFields = Omit<Extract<StepContext['entries'][number], { type: 'trial' }>, 'type' | 'version' | 'chainId'>
@@ -54,7 +55,7 @@ export function beginTrial(
   const { crashes, lastCrash } = probation.crashesBefore === 0 ? probation : { crashes: 0, lastCrash: undefined }
   progress.approval.delete('keepTrial')
   progress.trial = {
-    ...createTrialMonitor(now),
+    ...createTrialMonitor(now, servingMs(state, now)),
     crashes,
     lastCrash,
     crashesBefore,
@@ -131,7 +132,7 @@ export function replayTrialEntry(
   // `state.afterCommit`.
   if (entry.verdict !== undefined) applyAfterCommitVerdict(state, entry.version, entry.verdict, trial)
   if (trial === undefined) return
-  if (lastedMs !== undefined) trial.begunMonoMs = monoMs - lastedMs
+  if (lastedMs !== undefined) trial.begunMs = monoMs - lastedMs
   if (before !== undefined) trial.before = before
   if (entry.wasSuspect !== undefined) trial.wasSuspect = entry.wasSuspect
   Object.assign(trial.outgoing, entry.outgoing)
@@ -171,17 +172,18 @@ export function maybePersistTrialDuration(
   trial: TrialMonitor
 ): void {
   const { state, now } = context
+  if (!isServing(state)) return
   const { timeoutMs, idleCommitMs } = resolveTrialHealthPolicy(state, version)
   const firstMs = Math.min(idleCommitMs, timeoutMs === 0 ? Infinity : timeoutMs)
   const dueMonoMs = trial.writtenMonoMs + Math.max(writeEveryMsMin, trial.doubt === undefined ? firstMs / writesMax : 0)
   if (now.monoMs < dueMonoMs) return wakeAtMonotonicTime(context, dueMonoMs)
   trial.writtenMonoMs = now.monoMs
-  appendTrialEntry(context, version, toDurationFields(trial, now.monoMs))
+  appendTrialEntry(context, version, toDurationFields(trial, servingMs(state, now)))
 }
 
-function toDurationFields({ begunMonoMs, doubtedMs }: TrialMonitor, monoMs: number): TrialEntryFields {
+function toDurationFields({ begunMs, doubtedMs }: TrialMonitor, servingNowMs: number): TrialEntryFields {
   return {
-    lastedMs: Math.max(0, Math.round(monoMs - begunMonoMs)),
+    lastedMs: Math.max(0, Math.round(servingNowMs - begunMs)),
     ...omitUndefined({ doubtedMs: Math.round(doubtedMs) || undefined })
   }
 }
@@ -189,12 +191,12 @@ function toDurationFields({ begunMonoMs, doubtedMs }: TrialMonitor, monoMs: numb
 /** Returns the complete state of a trial as a single journal entry, for the compaction of the journal. */
 export function toCompactTrialEntry(
   trial: TrialMonitor,
-  { monoMs }: Now,
+  servingNowMs: number,
   progress?: VersionProgress
 ): TrialEntryFields {
   return {
     ...toTrialStartFields(trial),
-    ...toDurationFields(trial, monoMs),
+    ...toDurationFields(trial, servingNowMs),
     ...omitUndefined({ doubt: trial.doubt, wasInTime: trial.wasInTime || undefined }),
     ...(trial.hadOutage === true && { hadOutage: true }),
     ...toCallStatsJournalFields(trial),

@@ -6,6 +6,8 @@ import {
   type FailedOutgoingCall,
   type TrialMonitor
 } from '../../health/evaluate-health.js'
+import { servingMs } from '../../hosting/serving-clock.js'
+import type { Now } from '../../now.js'
 import { isCheckWaivedByOperator, type PeerState } from '../../state/state.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
 
@@ -25,7 +27,7 @@ export interface TrialReport {
   readonly probes?: { readonly method: string; readonly answered: number; readonly missedInARow: number }
   /**
    * The time until the version has been stable for long enough. `timeoutLeftMs` is the time until the trial times out. `idleLeftMs` is the
-   * time until the version is committed even without calls.
+   * time until the version is committed even without calls. These times pass only while the peer can serve.
    */
   readonly stableLeftMs: number
   readonly timeoutLeftMs?: number
@@ -37,19 +39,15 @@ export interface TrialReport {
 }
 
 /** Returns the report on a version, or undefined if it is not on trial. */
-export function buildTrialReport(
-  state: Readonly<PeerState>,
-  version: number,
-  nowMonoMs: number
-): TrialReport | undefined {
+export function buildTrialReport(state: Readonly<PeerState>, version: number, now: Now): TrialReport | undefined {
   const progress = state.versions.get(version)
   const trial = progress?.trial
   if (trial === undefined || state.lineage === undefined) return undefined
   const policy = resolveTrialHealthPolicy(state, version)
   const { figures, before, probes, crashes, failure } = trial
-  const left = (ms: number): number => Math.max(0, ms - nowMonoMs)
+  const left = (ms: number): number => Math.max(0, ms - servingMs(state, now))
   const stableMs = findClassUpgrade(state.log, state.lineage, version)?.stableMs ?? 0
-  const idleLeftMs = left(trial.begunMonoMs + policy.idleCommitMs)
+  const idleLeftMs = left(trial.begunMs + policy.idleCommitMs)
   return {
     calls: figures?.calls ?? 0,
     errors: figures?.errors ?? 0,
@@ -61,9 +59,9 @@ export function buildTrialReport(
     ...omitUndefined({
       probes: policy.probe && { method: policy.probe.method, answered: probes.answered, missedInARow: probes.missed }
     }),
-    stableLeftMs: left((progress?.watchedMonoMs ?? 0) + stableMs + policy.waitMs),
+    stableLeftMs: left((progress?.stableSinceMs ?? 0) + stableMs + policy.waitMs),
     ...omitUndefined({
-      timeoutLeftMs: policy.timeoutMs === 0 ? undefined : left(trial.begunMonoMs + policy.timeoutMs),
+      timeoutLeftMs: policy.timeoutMs === 0 ? undefined : left(trial.begunMs + policy.timeoutMs),
       idleLeftMs: trial.answered >= policy.minCalls || idleLeftMs === 0 ? undefined : idleLeftMs
     }),
     remarks: policy.off

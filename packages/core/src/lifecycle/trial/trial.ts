@@ -22,14 +22,13 @@ import {
   findTrialCommitBlocker,
   hasManyErrorsButTooFewCalls,
   resetTrialCallCounts,
-  wasPreviousVersionInCrashLoop,
   type TrialMonitor
 } from '../../health/evaluate-health.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../../state/state.js'
 import { findHeldVersionOnPath, findOperatorRestriction } from '../../state/stop.js'
 import { appendTrialEntry, maybePersistTrialDuration, toCallStatsJournalFields } from './trial-journal.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
-import { setPhase, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
+import { setPhase, type StepContext } from '../../state/step-context.js'
 import { findFailureAfterCommit, findInconclusiveReason } from '../../hosting/monitored-version.js'
 import { restartMonitoringAfterCommit, startMonitoringAfterCommit, stopMonitoringAfterCommit } from './after-commit.js'
 import { findRollOutSettings, resolveHealthPolicyForVersionOrUpdate } from '../../state/roll-out-settings.js'
@@ -45,7 +44,8 @@ import {
   rollsBackAutomatically
 } from './rollback.js'
 import { acceptFailingRoute, countInconclusiveTime } from './health-signals.js'
-import { createHostDownWait } from '../../hosting/supervise.js'
+import { findOutageWait } from '../../hosting/serving-clock.js'
+import { findTrialOutageWait, stableMsOf, trialClockMs, wakeAtTrialTime } from './trial-clock.js'
 import { toWaitOfOtherStep, type Wait } from '../../state/wait.js'
 
 /**
@@ -54,7 +54,7 @@ import { toWaitOfOtherStep, type Wait } from '../../state/wait.js'
  * - If the version is unhealthy, the peer rolls back or waits for the operator's decision.
  * - If the trial is inconclusive, the peer neither commits nor rolls back.
  * - If the version is healthy, the peer commits it after `stableMs`, provided that the trust and health gates are open (P1). The commit
- *   also waits for enough successful calls, but at most for `idleCommitMs`.
+ *   also waits for enough successful calls, but at most for `idleCommitMs`. These times pass only while the peer can serve.
  */
 export function advanceTrial(context: StepContext): void {
   const { state, now } = context
@@ -73,8 +73,7 @@ export function advanceTrial(context: StepContext): void {
   }
   maybePersistTrialDuration(context, progress, trial)
   const { timeoutMs, idleCommitMs } = resolveTrialHealthPolicy(state, progress.version)
-  for (const atMs of [timeoutMs, idleCommitMs].map(ms => trial.begunMonoMs + ms))
-    if (atMs > now.monoMs) wakeAtMonotonicTime(context, atMs)
+  for (const ms of [timeoutMs, idleCommitMs]) wakeAtTrialTime(context, progress, trial.begunMs + ms)
 }
 
 /**
@@ -113,14 +112,13 @@ export function evaluateTrial(context: StepContext, progress: VersionProgress, w
   const cause = findRollOutSettings(state, progress) === undefined || isKept ? undefined : evaluateHealth(watch, policy)
   if (cause !== undefined) failTrial(context, progress, cause)
   if (progress.phase !== 'trial' || findFailedTrialWait(state, progress, watch, now) !== undefined) return
-  const stableMonoMs = progress.watchedMonoMs + stableMsOf(state, progress)
-  if (now.monoMs < stableMonoMs) wakeAtMonotonicTime(context, stableMonoMs)
+  wakeAtTrialTime(context, progress, progress.stableSinceMs + stableMsOf(state, progress))
   const missing = findLocalCommitWait(state, progress, watch, now)
   if (missing === undefined && findInconclusiveReason(progress) !== undefined && !watch.wasInTime) {
     watch.wasInTime = true
     appendTrialEntry(context, progress.version, { wasInTime: true })
   }
-  const isLate = policy.timeoutMs > 0 && now.monoMs - watch.begunMonoMs >= policy.timeoutMs
+  const isLate = policy.timeoutMs > 0 && trialClockMs(state, progress, now) - watch.begunMs >= policy.timeoutMs
   if (missing === undefined || !isLate || isKept || watch.wasInTime) return
   const words = `it could not be committed within ${formatDuration(policy.timeoutMs)} ${formatHintToRaiseTimeout('limitFactor', 'the timeout of --health')}`
   failTrial(context, progress, { code: 'trialTimeout', words, withOutput: `${words}: ${fullTextOf(missing.reason)}` })
@@ -141,9 +139,6 @@ export function findCommitWait(
   )
 }
 
-/** A database outage needs a person only after this time. A shorter outage is probably a restart, which ends by itself. */
-const outageMsMax = 60_000
-
 /**
  * Returns what a failed trial is waiting for: a database, or the operator's decision. A failed version must not be committed even if it
  * cannot be rolled back, because other peers would count the commit as a success.
@@ -155,49 +150,40 @@ function findFailedTrialWait(
   now: Now
 ): Wait | undefined {
   const { outage, failure } = watch
-  if (outage !== undefined) {
-    const reason =
-      outage.silent === undefined
-        ? 'the peer checks whether its databases answer'
-        : `it waits for its database ${outage.silent}, which does not answer; its trial then begins afresh`
-    return {
-      code: 'database',
-      reason,
-      cause: outage.silent,
-      endsByItself: now.monoMs - outage.sinceMonoMs <= outageMsMax
-    }
-  }
+  if (outage !== undefined) return findOutageWait(state, now, 'trial')
   if (failure === undefined || rollsBackAutomatically(state, version, watch)) return undefined
   return { code: 'failed', reason: describeHeldTrial(state, version, failure) }
 }
 
-/** Returns the first condition for a commit that the trial at this peer has not met yet, such as its minimum duration. */
+/** Returns the first condition for a commit that the trial at this peer has not met yet. An outage explains every such condition. */
 function findLocalCommitWait(
   state: PeerState,
   progress: VersionProgress,
   watch: TrialMonitor,
   now: Now
 ): Wait | undefined {
-  // The host must be up, with one exception: an update of Instar may be committed if the service already kept crashing before the update.
-  if (state.host.status !== 'up' && !(progress.isUpdate && wasPreviousVersionInCrashLoop(watch)))
-    return createHostDownWait(state, error => `host process is down: ${error}`)
+  const missing = findMissingEvidence(state, progress, watch, trialClockMs(state, progress, now))
+  // A service that is down blocks the commit even if its trial is complete.
+  if (missing === undefined && state.host.status === 'up') return undefined
+  return findTrialOutageWait(state, progress, now) ?? missing
+}
+
+function findMissingEvidence(
+  state: PeerState,
+  progress: VersionProgress,
+  watch: TrialMonitor,
+  clockMs: number
+): Wait | undefined {
   const stableMs = stableMsOf(state, progress)
-  if (now.monoMs < progress.watchedMonoMs + stableMs)
+  if (clockMs < progress.stableSinceMs + stableMs)
     return { code: 'trial', reason: `its trial must last ${formatDuration(stableMs)} before the commit` }
   if (findRollOutSettings(state, progress) === undefined || isCheckWaivedByOperator(progress, 'health'))
     return undefined
   const policy = resolveHealthPolicyForVersionOrUpdate(state, progress)
-  const evidence = findTrialCommitBlocker(watch, policy, now.monoMs - watch.begunMonoMs)
+  const evidence = findTrialCommitBlocker(watch, policy, clockMs - watch.begunMs)
   if (evidence === undefined) return undefined
   const reason = embedReasonInSentence(evidence, clause => `not committed yet: ${clause}`)
   return { code: hasManyErrorsButTooFewCalls(watch, policy) ? 'verdict' : 'trial', reason, cause: reason }
-}
-
-function stableMsOf(state: PeerState, progress: VersionProgress): number {
-  return (
-    (findRollOutSettings(state, progress)?.stableMs ?? 0) +
-    resolveHealthPolicyForVersionOrUpdate(state, progress).waitMs
-  )
 }
 
 /**
@@ -233,7 +219,6 @@ export function failTrial(context: StepContext, progress: VersionProgress, cause
   watch.outage = {
     cause,
     isUnstarted,
-    sinceMonoMs: context.now.monoMs,
     step: 'asking',
     effect: undefined,
     nextMonoMs: 0
@@ -293,10 +278,9 @@ export function restartTrialChecks(context: StepContext, progress: VersionProgre
   acceptFailingRoute(context, progress)
   trial.crashes = 0
   trial.probes.missed = 0
-  trial.begunMonoMs = context.now.monoMs
+  trial.begunMs = progress.stableSinceMs = trialClockMs(context.state, progress, context.now)
   trial.failure = undefined
   progress.cause = undefined
-  progress.watchedMonoMs = context.now.monoMs
   appendTrialEntry(context, version, { failure: '', lastedMs: 0, crashes: 0, ...toCallStatsJournalFields(trial) })
 }
 
@@ -307,7 +291,7 @@ export function approveTrial(context: StepContext, progress: VersionProgress): v
   if (progress.phase !== 'trial' || trial === undefined) return
   progress.approval.add('keepTrial')
   if (progress.firstStart === 'interrupted') recordFirstStartState(context, progress, undefined)
-  trial.failure = trial.outage = undefined
+  trial.failure = trial.outage = trial.databaseCheck.silent = trial.databaseCheck.effect = undefined
   progress.cause = undefined
   appendTrialEntry(context, version, { approved: true, failure: '' })
 }

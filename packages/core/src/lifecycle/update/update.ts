@@ -50,6 +50,7 @@ import { findInconclusiveReason } from '../../hosting/monitored-version.js'
 import { accumulateRollOutPauseTime } from '../schedule/schedule-inputs.js'
 import { findProbeBaselineWait } from '../trial/probe.js'
 import { recordTrialCallStats } from '../trial/health-signals.js'
+import { servingMs } from '../../hosting/serving-clock.js'
 import { evaluateTrial, findCommitWait } from '../trial/trial.js'
 import { hasService } from '../../roster/entry.js'
 import type { Now } from '../../now.js'
@@ -205,10 +206,8 @@ function findStartFailure(context: StepContext, { before }: InstarUpdateProgress
  * Refreshes and returns the health signals for the trial of an update of Instar. Every crash of the host since the start of this process
  * counts towards the trial.
  */
-function refreshTrialMonitor(
-  { state: { host, startedMonoMs }, now }: StepContext,
-  progress: InstarUpdateProgress
-): TrialMonitor {
+function refreshTrialMonitor({ state, now }: StepContext, progress: InstarUpdateProgress): TrialMonitor {
+  const { host, startedMonoMs } = state
   const {
     wasServing = false,
     hasAnsweredProbe = false,
@@ -216,17 +215,18 @@ function refreshTrialMonitor(
     outgoing,
     answers
   } = progress.before ?? {}
+  if (progress.trial === undefined) progress.stableSinceMs = startedMonoMs
   const watch = (progress.trial ??= {
-    ...createTrialMonitor(now),
+    ...createTrialMonitor(now, wasServing ? servingMs(state, now) : now.monoMs),
     crashesBefore: wasServing ? 0 : crashLoopThreshold.times,
     missedBefore: !hasAnsweredProbe,
     before: calls,
     answersBefore: answers
   })
   watch.outgoing.before ??= outgoing
+  if (wasServing && host.crashes > watch.crashes) progress.stableSinceMs = servingMs(state, now)
   watch.crashes = host.crashes
   if (host.lastError !== undefined) watch.lastCrash = { cause: host.lastError, call: undefined }
-  progress.watchedMonoMs = wasServing ? host.upMonoMs : startedMonoMs
   return watch
 }
 
@@ -269,11 +269,13 @@ function maybeCommit(context: StepContext, progress: InstarUpdateProgress, stabl
   else if (findCommitWait(state, progress, watch, now) === undefined)
     return maybeStartUpdateTask(context, progress, { step: 'commit', version })
   // An inconclusive trial or a paused roll-out stays stalled until a person acts. So roll a stalled update back if a later release is
-  // waiting for it. Otherwise the later release would be stalled too.
+  // waiting for it. Otherwise the later release would be stalled too. An outage can stall a trial as well, so the overtime is on the
+  // monotonic clock.
+  const sinceMonoMs = progress.before?.wasServing === true ? state.host.upMonoMs : state.startedMonoMs
   const isStalled =
     findInconclusiveReason(progress) !== undefined ||
     findHealthWait(state, version, now, progress) !== undefined ||
-    now.monoMs >= progress.watchedMonoMs + stableMs + trialOvertimeMs
+    now.monoMs >= sinceMonoMs + stableMs + trialOvertimeMs
   const waiting = isStalled ? findWaitingVersion(state, version) : undefined
   if (waiting === undefined) return
   const words = `its trial had not passed when version ${waiting} was waiting for it`

@@ -16,6 +16,7 @@ import {
 import { lowestServableVersionAfterRollback } from '../../hosting/goal.js'
 import { retireVersionsBelow } from '../retire/retire.js'
 import { recentCrashes } from '../../health/crashes.js'
+import { servingMs } from '../../hosting/serving-clock.js'
 import { resetCrashCounts } from '../../hosting/supervise.js'
 import { closeUpgradeAttempt, recordFirstStartState } from '../trial/first-start.js'
 import { inheritProbeBaseline } from '../trial/probe.js'
@@ -52,7 +53,7 @@ export function recordUpgradeTo(context: StepContext, version: number): void {
   setPhase(context, version, 'trial')
   const progress = state.versions.get(version)
   if (progress !== undefined) {
-    progress.watchedMonoMs = context.now.monoMs
+    progress.stableSinceMs = servingMs(state, context.now)
     progress.attempt = 0
     beginTrial(context, progress, crashesBefore, replaced)
   }

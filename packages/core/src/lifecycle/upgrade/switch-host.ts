@@ -28,6 +28,7 @@ import type { CoreEvent, SwitchOutcome } from '../../state/input.js'
 import { recordRollback, recordUpgradeTo } from './record-upgrade.js'
 import { findHeldVersionOnPath, findReasonToStopVersion } from '../../state/stop.js'
 import { needsUnrunnableVersion } from '../../hosting/programs.js'
+import { servingMs } from '../../hosting/serving-clock.js'
 import { currentHostGoal, recordHostCrash, restartPendingIntroductions } from '../../hosting/supervise.js'
 import {
   assumeFirstStartInterrupted,
@@ -37,7 +38,7 @@ import {
   mayHaveRunStepsOutsideSnapshot
 } from '../trial/first-start.js'
 import { crashesToFailTrial } from '../../health/evaluate-health.js'
-import { recordUnreadableData, restartStablePeriod } from '../trial/health-signals.js'
+import { recordUnreadableData } from '../trial/health-signals.js'
 import { handleRollbackFailure, maybeCancelRollbackAndResumeTrial } from '../trial/rollback.js'
 import { failTrial } from '../trial/trial.js'
 import { type DesiredHostVersions, type HostState, type SwitchPurpose } from '../../state/host-state.js'
@@ -178,7 +179,7 @@ function handleGoalReached(context: StepContext, goal: DesiredHostVersions): voi
     const { version, phase } = progress
     if (phase === 'introducing' && version <= goal.high && version > goal.object) {
       if (isTwinBeingBuilt(state, version)) continue
-      progress.watchedMonoMs = context.now.monoMs
+      progress.stableSinceMs = servingMs(state, context.now)
       progress.attempt = 0
       // Skip the probation if the version has no future simulation object. Without one, none of the new code runs before the upgrade, so
       // there is nothing to observe.
@@ -246,11 +247,7 @@ export function handleSwitchOutcome(context: StepContext, outcome: SwitchOutcome
     host.building = new Set(outcome.building)
     host.lastError = undefined
     host.upMonoMs = context.now.monoMs
-    // A trial requires a period of stable running. Count that period only from the host's first successful start.
-    if (host.startingMonoMs !== undefined && host.failures > 0) {
-      restartStablePeriod(context)
-      host.failures = 0
-    }
+    if (host.startingMonoMs !== undefined) host.failures = 0
     host.startingMonoMs = host.downSince = undefined
     for (const version of state.foreign) if (version > switching.goal.high) state.foreign.delete(version)
     if (!host.began) context.entries.push({ type: 'began' })

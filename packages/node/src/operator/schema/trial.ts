@@ -26,7 +26,11 @@ export const trialReportSchema = z.object({
     .describe('Calls that the object has made in the trial, within the measured window. Absent if there are none.'),
   crashes: count.describe('How often the version has crashed, stalled or run out of memory.'),
   probes: z.object({ method: z.string(), answered: count, missedInARow: count }).optional(),
-  stableLeftMs: z.number().describe('How long the version must still run without problems.'),
+  stableLeftMs: z
+    .number()
+    .describe(
+      'How long the version must still serve without problems. The times of a trial stand still during an outage.'
+    ),
   timeoutLeftMs: z
     .number()
     .optional()

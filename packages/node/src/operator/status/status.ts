@@ -223,7 +223,7 @@ function buildVersionStatus(
   const { version } = progress
   const pause = from.pausesMs.get(version)
   const shown = describeProgress(state, progress, from)
-  const trial = buildTrialReport(state, version, now.monoMs)
+  const trial = buildTrialReport(state, version, now)
   const { phase, reason, code } = formatVersionPhase(state, progress, now)
   const { passed } = progress.rehearsal
   const listed = findInstarUpdate(state.log, version) === undefined ? state.announced : state.announced?.updates

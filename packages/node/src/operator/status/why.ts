@@ -187,7 +187,7 @@ function explainOwnVersion(
   const { phase, reason } = formatVersionPhase(state, progress, now)
   const { title } = versionEntryOf(state.log, version).descriptor
   const back = describeRollbackCausesAndLosses(state, progress)
-  const trial = buildTrialReport(state, version, now.monoMs)
+  const trial = buildTrialReport(state, version, now)
   const deadline = describeUpgradeDeadline(state, progress, now)
   return {
     version,
