@@ -1,7 +1,7 @@
 import { isStatePreservingVersion, type TestVersions } from '@instar/simulator-runtime/internal'
 import { describe, expect, it } from 'vitest'
 import { seed as runSeed } from '../draw.js'
-import { releaseHistoryCount } from '../../packages/check/src/release/check-release.js'
+import { roundHistoriesMin } from '../../packages/check/src/history/slices.js'
 import type { ReleaseTerms } from '../../packages/check/src/release/release-checker.js'
 import { judgeRelease } from '../../packages/check/test/release/verdict.js'
 import { listSearches, upgrades } from './all-correct.js'
@@ -16,7 +16,7 @@ describe(`with INSTAR_SEED=${runSeed}, the check of a release lets each step pas
       const names = new Set([running, released].map(each => (each.instar === 'class' ? each : each.to).contract))
       const calls = specifications.filter(each => each?.instar === 'calls' && names.has(each.contract))
       for (const { seed, histories } of listSearches(`release ${i} of ${name}`)) {
-        const search = { seed, histories: Math.min(histories, releaseHistoryCount) }
+        const search = { seed, histories: Math.min(histories, roundHistoriesMin) }
         const { fault } = await judgeRelease(running, released, toTerms(released), calls, search)
         expect(fault, JSON.stringify(search)).toBeUndefined()
       }

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { describeReport } from '../../packages/check/src/index.js'
 import { expectFinding, searchFailure } from '../../packages/check/test/replay/planted-mistake.js'
-import { checkWithoutTimeLimit } from '../../packages/check/test/time-limits.js'
+import { checkWithFixedSeed } from '../../packages/check/test/fixed-seed.js'
 import { createSeededRandom, isSampledRun, seed as runSeed } from '../draw.js'
 import { upgradesWithoutFixtures } from './all-correct.js'
 import { plantedMistakes } from './all-planted.js'
@@ -12,7 +12,7 @@ const histories = isSampledRun ? 15 : 200
 describe(`in ${histories} histories with INSTAR_SEED=${runSeed}, the check passes`, () => {
   it.each(upgradesWithoutFixtures)('%s', async (name, upgrade) => {
     const seed = Math.floor(createSeededRandom(`later histories of ${name}`)() * 2 ** 31)
-    const report = await checkWithoutTimeLimit({ ...upgrade, seed, budget: { histories } })
+    const report = await checkWithFixedSeed({ ...upgrade, seed, budget: { histories } })
     expect(report.failure ?? report.unrepeated, describeReport(report)).toBeUndefined()
   })
 })

@@ -6,7 +6,7 @@ import {
   searchFailure,
   type PlantedMistake
 } from '../../packages/check/test/replay/planted-mistake.js'
-import { checkWithoutTimeLimit } from '../../packages/check/test/time-limits.js'
+import { checkWithFixedSeed } from '../../packages/check/test/fixed-seed.js'
 import { plantedMistakes, toPlantedMistake } from './all-planted.js'
 
 describe.each(Object.entries(plantedMistakes))('in the group %s, the search finds', (_, mistakes) => {
@@ -21,7 +21,7 @@ describe('in the corpus, the search finds', () => {
     const mistake = toPlantedMistake(each)
     // Only the reruns of a whole check show that a failure depends on chance.
     const failure =
-      each.needs === 'chance' ? (await checkWithoutTimeLimit(each.wrong)).failure : await searchFailure(mistake)
+      each.needs === 'chance' ? (await checkWithFixedSeed(each.wrong)).failure : await searchFailure(mistake)
     expectFinding(failure, mistake)
   })
 })

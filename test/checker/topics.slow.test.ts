@@ -23,7 +23,7 @@ async function check(upgrade: string): Promise<string> {
     'v1.js': `${imports} from`,
     'v2.js': imports + upgrade
   })
-  const { code, out, err } = await author.run('upgrade check v1.js v2.js --seed 1 --histories 100 --budget 1h')
+  const { code, out, err } = await author.run('upgrade check v1.js v2.js --seed 1 --histories 100')
   return `exit ${code}: ${out}${err}`
 }
 

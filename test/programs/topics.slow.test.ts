@@ -1,7 +1,6 @@
 import type { LocalPeer } from '@instar/cli/testing'
 import { expect, test } from 'vitest'
 import { fetchJson } from '../fixtures/releases.js'
-import { extendTimeouts } from '../upgrades/extend-timeouts.js'
 import {
   awaitLine,
   createFeedAuthor,
@@ -47,7 +46,6 @@ test('four nodes in a line understand each other through an upgrade and a rollba
 
   await exchangePosts('before', [])
   author.checksReleases = true
-  extendTimeouts()
   const plan = await author.succeed(
     'release v2/add-tags.ts --yes --schedule manual --probation 0s --stable 1h --no-wait'
   )

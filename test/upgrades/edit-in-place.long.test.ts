@@ -8,7 +8,6 @@ import { join } from 'node:path'
 import { runCliCaptured } from '@instar/cli'
 import { LocalNetwork } from '@instar/cli/testing'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { extendTimeouts } from './extend-timeouts.js'
 
 const clone = join(import.meta.dirname, '../..')
 const home = await mkdtemp(join(tmpdir(), 'instar-in-place-'))
@@ -65,7 +64,6 @@ beforeAll(async () => {
 afterAll(() => network.stop())
 
 test('a new optional field of the starter needs no upgrade code', async () => {
-  extendTimeouts()
   await edit('src/app.ts', 'done:', 'note: z.string().optional(), done:')
   expect(await instar('release src/app.ts --dry-run')).toContain('Checked: no lost data')
   git('checkout', 'src/app.ts')
@@ -89,7 +87,6 @@ test("a second draft keeps the author's file", async () => {
 })
 
 test('the plan of the rename fits a screen, and only --verbose shows hashes', async () => {
-  extendTimeouts()
   const plan = await instar('release src/upgrade-from-v1.ts --dry-run')
   expect(plan).toContain('~ field title becomes summary')
   expect(plan).toContain(`Old sources: commit ${first}, which builds the bundle of version 1.`)
@@ -189,7 +186,6 @@ test('the plan warns of old sources that do not build the running bundle', async
 })
 
 test('release suggests a merge to a branch that lacks a released method', async () => {
-  extendTimeouts()
   git('switch', '--create', 'feature', third)
   await edit('src/app.ts', /list: query.*/, '$&,\n  count: query(z.tuple([]), z.int())')
   await edit('src/app.ts', '  list()', '  count() { return 0 }\n$&')

@@ -140,10 +140,21 @@ describe('a narrowing', () => {
     await expect(draft(module, url)).rejects.toThrow('add --narrows put')
   })
 
-  it('stops nothing if the samples cannot run', async () => {
-    const compareValidators = () => Promise.resolve({ flaw: 'it was killed' })
+  it('stops the release if the samples give no verdict, unless the author skips the check', async () => {
+    const compareValidators = () =>
+      Promise.resolve({ kind: 'undecided', cause: 'it was killed', remedy: 'Try again.' } as const)
+    await expect(draft(classWith(url), url, firstVersion, { compareValidators })).rejects.toThrow(
+      /has no verdict, because it was killed\. Try again\. .* --no-check/
+    )
+    expect(await draft(classWith(url), url, firstVersion, { compareValidators, isUnchecked: true })).toMatchObject({
+      hints: [containing('not compared with sample values, because it was killed')]
+    })
+  })
+
+  it('stops nothing if the samples do not apply', async () => {
+    const compareValidators = () => Promise.resolve({ kind: 'inapplicable', cause: 'the old version fails' } as const)
     expect(await draft(classWith(url), url, firstVersion, { compareValidators })).toMatchObject({
-      hints: ['Instar could not try the validators with sample values: it was killed.']
+      hints: [containing('not compared with sample values, because the old version fails')]
     })
   })
 

@@ -6,7 +6,6 @@ import { join } from 'node:path'
 import { runCliCaptured } from '@instar/cli'
 import { LocalNetwork } from '@instar/cli/testing'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { extendTimeouts } from './extend-timeouts.js'
 
 const home = await mkdtemp(join(tmpdir(), 'instar-narrowing-'))
 const project = join(home, 'project')
@@ -64,7 +63,6 @@ test('a revert needs no declaration', async () => {
 })
 
 test('after a lower limit, the peer serves both contracts, and refuses long values of old callers', async () => {
-  extendTimeouts()
   await writeClass('zod', 'z.string().max(3)')
   expect(await instar(release, 2)).toMatch(/say\(0\) has a lower maximum.* add --narrows say $/)
   expect(await instar(`${release} --narrows say`)).toContain('Checked: no lost data')

@@ -3,7 +3,6 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { createServer, type AddressInfo } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
 import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
-import { extendTimeouts } from './extend-timeouts.js'
 
 const notes = `import { command, defineClass, defineContract, query } from '@instar/simulator-runtime'
   import * as z from 'zod'
@@ -36,14 +35,13 @@ async function startAuthor(files: Record<string, string>) {
 }
 
 test('a patch that loses data is refused, unless the author skips the check, which the signers see', async () => {
-  extendTimeouts()
   const { author } = await startAuthor({
     'shouts.ts': patch("async get(id) { return (await super.get(id))?.concat('!') ?? null }"),
     'moves.ts': patch("get notes() { return this.ctx.state.sublevel('moved') }")
   })
   const plan = await author.succeed(`release shouts.ts ${quickReleaseOptions}`)
   expect(plan).toMatch(/! Results differ from version 1\. For example, .*get\(.*\) returns ".*!" instead of/)
-  expect(plan).toMatch(/^Checked: no lost data and no new crash in \d+ of 16 histories/m)
+  expect(plan).toMatch(/^Checked: no lost data and no new crash in 16 histories/m)
 
   const refusal = await author.fail(1, `release moves.ts ${quickReleaseOptions}`)
   expect(refusal).toMatch(
@@ -59,8 +57,7 @@ test('a patch that loses data is refused, unless the author skips the check, whi
   expect(await author.succeed('revert --dry-run')).not.toContain('Check')
 })
 
-test('the check sends no traffic, ends in time, and stops nothing if it cannot run', async () => {
-  const restoreTimeouts = extendTimeouts()
+test('the check sends no traffic, and stops a release for which it has no verdict', async () => {
   let connections = 0
   const server = createServer(socket => void (connections++, socket.destroy())).listen(0, '127.0.0.1')
   onTestFinished(() => void server.close())
@@ -68,10 +65,10 @@ test('the check sends no traffic, ends in time, and stops nothing if it cannot r
   const address = `127.0.0.1:${(server.address() as AddressInfo).port}`
   const { author, peer } = await startAuthor({
     'fetches.ts': patch(`async put(id, text) { await fetch('http://${address}'); await super.put(id, text) }`),
-    'hangs.ts': patch('put() { for (;;); }')
+    'exits.ts': patch('put() { process.exit(3) }')
   })
   expect(await author.succeed('release fetches.ts --dry-run')).toContain(
-    `The check could not run: it tried to connect to ${address}`
+    `Not checked: the calls that failed because it tried to connect to ${address}`
   )
   expect(connections).toBe(0)
 
@@ -84,13 +81,13 @@ test('the check sends no traffic, ends in time, and stops nothing if it cannot r
   expect(await author.succeed('release calls.ts --dry-run')).toContain('Checked: no lost data')
   expect(await author.succeed('call get sent')).toMatch(/^null/)
 
-  restoreTimeouts()
-  const hung = await author.run('release hangs.ts --dry-run')
-  expect(hung).toMatchObject({ code: 0, out: expect.stringContaining('could not run: the time ran out') as string })
+  expect(await author.fail(1, 'release exits.ts --dry-run')).toMatch(
+    /has no verdict, so nothing was signed[^]*exit code 3, in put[^]*--no-check/
+  )
+  await author.succeed('release exits.ts --dry-run --no-check')
 })
 
 test('a longer check of the same two bundles replaces the short one, and a specification is used', async () => {
-  extendTimeouts()
   const { author } = await startAuthor({
     'same.ts': patch(''),
     'other.ts': patch('unused() {}'),

@@ -9,6 +9,7 @@ import { emptyTestCoverage, mergeCoverage } from './coverage/gaps.js'
 import {
   InProcessHistoryChecker,
   resolveGeneratedTestId,
+  type CheckSummary,
   type GeneratedTest,
   type HistoryChecker
 } from './history-checker.js'
@@ -17,29 +18,25 @@ import { determinismAdvice } from './remedies.js'
 import type { CheckCounts, CheckFailure, CheckReport } from './report.js'
 import type { Specification } from './specification.js'
 import { prepareVersionsUnderTest, type VersionDefinitions } from './versions.js'
-import { toModuleUrls, WorkerHistoryChecker, type SpecificationSummary } from './workers/worker-history-checker.js'
+import { toModuleUrls, WorkerHistoryChecker } from './workers/worker-history-checker.js'
 
 /** Limits on the work of a check. */
 export interface CheckBudget {
   /**
-   * The maximum number of histories. If the specifications define a network, three of every four histories run several nodes. Default: 400.
+   * The number of histories. If the specifications define a network, three of every four histories run several nodes. Default: 400, or
+   * more if a large contract needs more to try each method.
    */
-  readonly histories?: number
-  /** After this many milliseconds, the check starts no further generated test. Default: 60,000. */
-  readonly timeMs?: number
+  readonly histories?: number | undefined
+  /** If histories remain after this many milliseconds, the check ends without a verdict. Default: no limit. */
+  readonly timeMs?: number | undefined
 }
 
-const defaultBudget = { histories: 400, timeMs: 60_000 } as const
+const defaultHistoryCount = 400
 /**
  * The number of generated tests that check only the specifications and converters, in memory. These tests are fast, and 80 are enough to
  * find most mistakes.
  */
 const inMemoryTestCount = 80
-/**
- * The largest share of the time budget that goes to checking the specification. The limit leaves a slow machine time to check the real
- * code.
- */
-const inMemoryTimeShare = 0.2
 
 /** The maximum number of reruns of a failed history, which show whether its failure is reproducible. */
 const rerunsMax = 8
@@ -72,7 +69,7 @@ export interface CheckUpgradeInit {
   /** The number of worker processes that check built modules. Default: the number of cores. */
   readonly workers?: number
   /** Called after each generated test. */
-  readonly onProgress?: (progress: CheckCounts) => void
+  readonly onProgress?: (progress: CheckCounts & Pick<CheckReport, 'plannedHistories'>) => void
   readonly signal?: AbortSignal
 }
 
@@ -80,8 +77,8 @@ export interface CheckUpgradeInit {
  * Searches for a sequence of calls and events in which an upgrade breaks a rule (R6–R10, R12, R13). It runs the real code, and compares the
  * responses with the specifications. An in-process check temporarily changes the time zone of this process.
  *
- * @throws TypeError if the versions are not consecutive, if the arguments of a method cannot be generated, or if an opening call fails. If
- *   aborted, throws the abort reason.
+ * @throws TypeError if the versions are not consecutive, if the arguments of a method cannot be generated, or if an opening call fails. InstarError
+ *   `HostFailed` if a built module hangs or ends its process twice. If aborted, throws the abort reason.
  */
 export async function checkUpgrade(init: CheckUpgradeInit): Promise<CheckReport> {
   assertNodeVersion(process.versions.node)
@@ -98,28 +95,26 @@ export async function checkUpgrade(init: CheckUpgradeInit): Promise<CheckReport>
 }
 
 async function runCheckInFolder(folder: string, init: CheckUpgradeInit, seed: number): Promise<CheckReport> {
-  const { examiners, unspecified, hasNetwork } = await createCheckers(
-    init,
-    seed,
-    planGeneratedTests(init, true).length,
-    folder
-  )
+  const { examiners, ...summary } = await createCheckers(init, seed, folder)
   const stop = (): void => void Promise.all(examiners.map(each => each.close()))
   init.signal?.addEventListener('abort', stop, { once: true })
   try {
-    const planned = planGeneratedTests(init, hasNetwork)
-    const plannedHistories = planned.filter(each => each.kind !== 'rehearsal').length
+    const planned = planGeneratedTests(init, summary)
+    const plannedHistories = countHistories(planned)
     const { failed, counts, coverage, unrepeated } = await runGeneratedTests(init, planned, examiners)
-    const failure = failed === undefined ? undefined : await explainFailure(failed)
+    // If the code hangs or crashes during the shrinking, report the failure as it was found.
+    const failure = failed && (await explainFailure(failed).catch(() => failed.failure))
     init.signal?.throwIfAborted()
+    const isOutOfTime = failure === undefined && counts.histories < plannedHistories
     return {
-      passed: failure === undefined && (counts.histories > 0 || init.path !== undefined),
+      passed: failure === undefined && !isOutOfTime && (counts.histories > 0 || init.path !== undefined),
       ...omitUndefined({ failure, unrepeated: failure === undefined ? unrepeated : undefined }),
       seed,
       ...counts,
       plannedHistories,
-      isOutOfTime: failure === undefined && counts.histories < plannedHistories,
-      unspecified,
+      releaseHistories: summary.releaseHistories,
+      isOutOfTime,
+      unspecified: summary.unspecified,
       gaps: failure === undefined && init.path === undefined ? coverage.open : [],
       attempts: [...new Set(examiners.flatMap(each => each.attempts()))]
     }
@@ -129,17 +124,24 @@ async function runCheckInFolder(folder: string, init: CheckUpgradeInit, seed: nu
   }
 }
 
-function planGeneratedTests({ budget = {}, path }: CheckUpgradeInit, hasNetwork: boolean): readonly GeneratedTest[] {
+function countHistories(units: readonly GeneratedTest[]): number {
+  return units.filter(each => each.kind !== 'rehearsal').length
+}
+
+function planGeneratedTests(
+  { budget = {}, path }: CheckUpgradeInit,
+  { hasNetwork, releaseHistories }: CheckSummary
+): readonly GeneratedTest[] {
   if (path !== undefined) {
     const unit = resolveGeneratedTestId(path)
     if (unit.kind !== 'network' || hasNetwork) return [unit]
     throw new TypeError(`The path ${path} is a history of a network. Add the specification that defines the network.`)
   }
-  const histories = budget.histories ?? defaultBudget.histories
+  const histories = budget.histories ?? Math.max(defaultHistoryCount, 2 * releaseHistories)
   const units = (kind: GeneratedTest['kind'], length: number) =>
     Array.from({ length }, (_, number) => ({ kind, number }))
-  const rehearsed = Math.min(inMemoryTestCount, 2 * histories) / (hasNetwork ? 4 : 1)
-  // Interleave single-node tests and network tests, so that some of each kind have run if the time runs out.
+  const rehearsed = Math.min(Math.max(inMemoryTestCount, releaseHistories), 2 * histories) / (hasNetwork ? 4 : 1)
+  // Interleave single-node tests and network tests, so that a mistake of either kind shows early.
   const mixed = ({ number }: GeneratedTest): GeneratedTest =>
     number % 4 === 0 ? { kind: 'history', number: number / 4 } : { kind: 'network', number }
   return [
@@ -151,25 +153,29 @@ function planGeneratedTests({ budget = {}, path }: CheckUpgradeInit, hasNetwork:
 async function createCheckers(
   init: CheckUpgradeInit,
   seed: number,
-  units: number,
   folder: string
-): Promise<{ examiners: readonly HistoryChecker[] } & SpecificationSummary> {
+): Promise<{ examiners: readonly HistoryChecker[] } & CheckSummary> {
   const [first] = init.versions
   if (typeof first === 'string' || first instanceof URL) {
     const modules = toModuleUrls(init.versions as readonly string[], (init.specifications ?? []) as readonly string[])
-    const workers = Math.min(init.workers ?? availableParallelism(), units)
-    const created = []
-    for (let i = 0; i < workers; i++)
-      created.push(WorkerHistoryChecker.start({ modules, seed, folder: join(folder, String(i)) }))
-    const examiners = await Promise.all(created)
-    return { examiners, unspecified: [], hasNetwork: false, ...examiners[0]?.specified }
+    const workers = init.path === undefined ? Math.max(init.workers ?? availableParallelism(), 1) : 1
+    const started = await Promise.allSettled(
+      Array.from({ length: workers }, (_, i) =>
+        WorkerHistoryChecker.start({ modules, seed, folder: join(folder, String(i)) })
+      )
+    )
+    const examiners = started.flatMap(each => (each.status === 'fulfilled' ? each.value : []))
+    const refused = started.find(each => each.status === 'rejected')
+    if (refused === undefined) return { examiners, ...(examiners[0] as WorkerHistoryChecker).summary }
+    await Promise.all(examiners.map(each => each.close()))
+    throw refused.reason
   }
   const lineage = prepareVersionsUnderTest(
     init.versions as VersionDefinitions,
     (init.specifications ?? []) as readonly Specification[]
   )
   const examiner = new InProcessHistoryChecker({ lineage, arguments: init.arguments ?? {}, seed, folder })
-  return { examiners: [examiner], unspecified: lineage.unspecified, hasNetwork: lineage.network !== undefined }
+  return { examiners: [examiner], ...(await examiner.summarise()) }
 }
 
 interface FailedTest {
@@ -181,7 +187,7 @@ interface FailedTest {
 
 /**
  * Runs the generated tests in several processes. If several tests fail, returns the one with the lowest number, so that the result does not
- * depend on which process is faster.
+ * depend on which process is faster. A failure stands even if the code then hangs or crashes in another test.
  */
 async function runGeneratedTests(
   init: CheckUpgradeInit,
@@ -189,39 +195,40 @@ async function runGeneratedTests(
   examiners: readonly HistoryChecker[]
 ) {
   const counts = { histories: 0, calls: 0, events: 0 }
-  const timeMs = init.budget?.timeMs ?? defaultBudget.timeMs
+  const { timeMs = Infinity } = init.budget ?? {}
+  const plannedHistories = countHistories(units)
   const startMs = performance.now()
   let next = 0
   let coverage = emptyTestCoverage
   let unrepeated: CheckFailure | undefined
   const failures: FailedTest[] = []
-  await Promise.all(
-    examiners.map(async examiner => {
-      for (let at = next++; at < units.length; at = next++) {
-        init.signal?.throwIfAborted()
-        const usedMs = performance.now() - startMs
-        if (failures.length > 0 || usedMs >= timeMs) return
-        const unit = units[at] as GeneratedTest
-        if (unit.kind === 'rehearsal' && usedMs > inMemoryTimeShare * timeMs) continue
-        const examined = await examiner.examine(unit)
-        const { failure } = examined
-        if (failure !== undefined && (await failsAgain(examiner, unit))) failures.push({ unit, at, examiner, failure })
-        else unrepeated ??= failure
-        coverage = mergeCoverage(coverage, examined.coverage)
-        if (unit.kind === 'rehearsal') continue
-        counts.histories++
-        counts.calls += examined.calls
-        counts.events += examined.events
-        init.onProgress?.({ ...counts })
-      }
-    })
-  )
-  return { failed: failures.sort((a, b) => a.at - b.at)[0], counts, coverage, unrepeated }
+  const errors: unknown[] = []
+  async function work(examiner: HistoryChecker): Promise<void> {
+    for (let at = next++; at < units.length; at = next++) {
+      init.signal?.throwIfAborted()
+      if (failures.length + errors.length > 0 || performance.now() - startMs >= timeMs) return
+      const unit = units[at] as GeneratedTest
+      const examined = await examiner.examine(unit)
+      const { failure } = examined
+      if (failure !== undefined && (await failsAgain(examiner, unit).catch(() => true)))
+        failures.push({ unit, at, examiner, failure })
+      else unrepeated ??= failure
+      coverage = mergeCoverage(coverage, examined.coverage)
+      if (unit.kind === 'rehearsal') continue
+      counts.histories++
+      counts.calls += examined.calls
+      counts.events += examined.events
+      init.onProgress?.({ ...counts, plannedHistories })
+    }
+  }
+  await Promise.all(examiners.map(examiner => work(examiner).catch((error: unknown) => errors.push(error))))
+  const [failed] = failures.sort((a, b) => a.at - b.at)
+  if (failed === undefined && errors.length > 0) throw errors[0]
+  return { failed, counts, coverage, unrepeated }
 }
 
 /**
- * Whether a failed test fails again in one of several reruns. A busy machine can cause a single spurious failure, and a bug that depends on
- * chance may need several runs to reappear.
+ * Whether a failed test fails again in one of several reruns. A bug that depends on chance may need several runs to reappear.
  */
 async function failsAgain(examiner: HistoryChecker, unit: GeneratedTest): Promise<boolean> {
   for (let run = 0; run < rerunsMax; run++) if ((await examiner.examine(unit)).failure !== undefined) return true

@@ -36,6 +36,16 @@ export interface GeneratedTestResult extends Pick<HistoryResult, 'calls' | 'even
   readonly failure: CheckFailure | undefined
 }
 
+/** What a checker knows about the versions before it runs a test. */
+export interface CheckSummary {
+  /** The versions that need a specification and have none. */
+  readonly unspecified: readonly number[]
+  /** Whether the specifications define a network. */
+  readonly hasNetwork: boolean
+  /** The number of histories that the check of a release runs. They try each part of the contract. */
+  readonly releaseHistories: number
+}
+
 /** Runs generated tests, in this process or in another one. */
 export interface HistoryChecker {
   examine(unit: GeneratedTest): Promise<GeneratedTestResult>
@@ -67,8 +77,8 @@ export interface HistoryCheckerInit {
   readonly folder: string
 }
 
-const shrinkTimeoutMs = 10_000
-const networkShrinkTimeoutMs = 30_000
+/** The shrinking of a failure may run this many steps. */
+const shrinkStepsMax = 5000
 /** One in this many generated tests runs twice, to check that both runs give the same responses. */
 const runTwicePeriod = 8
 /** One in this many generated tests reloads the modules at each restart. Reloads are rare, because old copies stay in memory. */
@@ -108,6 +118,12 @@ export class InProcessHistoryChecker implements HistoryChecker {
     this.#samples = createSampleCallSource(reference, this.#source)
   }
 
+  async summarise(): Promise<CheckSummary> {
+    const { unspecified, network } = this.#init.lineage
+    const releaseHistories = await this.#source.countHistoriesPerRound()
+    return { unspecified, hasNetwork: network !== undefined, releaseHistories }
+  }
+
   async examine(unit: GeneratedTest): Promise<GeneratedTestResult> {
     if (unit.kind === 'network') {
       const { calls, events, coverage, failure } = await this.#runNetwork(unit)
@@ -131,9 +147,8 @@ export class InProcessHistoryChecker implements HistoryChecker {
     const first = await this.#run(unit, await this.#generateHistory(unit), true)
     if (first.flaw === undefined) return undefined
     let shortest = first
-    const endMs = performance.now() + shrinkTimeoutMs
     await shrinkHistory(first.ran, {
-      isOver: () => performance.now() > endMs,
+      stepsMax: shrinkStepsMax,
       fails: async smaller => {
         const result = await this.#run(unit, smaller, true)
         if (result.flaw?.kind !== first.flaw?.kind) return undefined
@@ -156,9 +171,10 @@ export class InProcessHistoryChecker implements HistoryChecker {
     const { failure, ran } = await this.#runNetwork(unit)
     if (failure === undefined) return undefined
     let shortest = failure
-    const endMs = performance.now() + networkShrinkTimeoutMs
+    let stepCount = 0
     await shrinkNetworkScenario(ran, async simpler => {
-      const result = performance.now() > endMs ? undefined : await this.#runNetwork(unit, simpler)
+      stepCount += 1 + simpler.steps.length
+      const result = stepCount > shrinkStepsMax ? undefined : await this.#runNetwork(unit, simpler)
       if (result?.failure?.kind !== failure.kind) return undefined
       shortest = result.failure
       return result.ran

@@ -32,7 +32,7 @@ export {
   type NetworkSpecification,
   type RestingNode
 } from './network-specification.js'
-export { checkRelease, releaseHistoryCount, type ReleaseUnderCheck } from './release/check-release.js'
+export { checkRelease, type ReleaseUnderCheck } from './release/check-release.js'
 export type { ReleaseFault, ReleaseVerdict } from './release/release-checker.js'
 export { sampleStoredData, type StoredSamples } from './stored-samples.js'
 export { checkTopics, describeCheckedTopics, type CheckTopicsInit } from './topics/check-topics.js'

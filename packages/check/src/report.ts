@@ -1,6 +1,7 @@
 import { formatNameList } from '@instar/formats'
 import { describeForbiddenActions } from '@instar/sandbox/confinement'
 import { describeGaps, type CheckGap } from './coverage/gaps.js'
+import { roundHistoriesMin } from './history/slices.js'
 import { determinismAdvice } from './remedies.js'
 import type { CheckViolation } from './violation.js'
 
@@ -25,7 +26,7 @@ export interface CheckCounts {
 
 /** The result of a check. */
 export interface CheckReport extends CheckCounts {
-  /** False if the check found a mistake, or if its budget was too small to run any test. */
+  /** False if the check found a mistake, or has no verdict: its budget allows no history, or its time has run out. */
   readonly passed: boolean
   readonly failure?: CheckFailure
   /** The first failure that did not occur again when the same generated test was repeated. Such a failure does not make the check fail. */
@@ -33,7 +34,9 @@ export interface CheckReport extends CheckCounts {
   readonly seed: number
   /** The number of histories that the budget allows. */
   readonly plannedHistories: number
-  /** Whether the time limit has ended the check before it has run all planned histories. */
+  /** The number of histories that the check of a release runs. Fewer histories do not try each part of a large contract. */
+  readonly releaseHistories: number
+  /** Whether `budget.timeMs` has ended the check before it has run all planned histories. */
   readonly isOutOfTime: boolean
   /** Versions whose upgrade needs a specification and has none. Rules that require a specification were skipped for these versions. */
   readonly unspecified: readonly number[]
@@ -49,7 +52,7 @@ export function describeReport(report: CheckReport): string {
   const once =
     unrepeated === undefined
       ? ''
-      : `\n\nHistory ${unrepeated.path} failed once, and then passed every time: ${unrepeated.text}. The machine may have been busy, or the code may be non-deterministic. ${determinismAdvice}`
+      : `\n\nHistory ${unrepeated.path} failed once, and then passed every time: ${unrepeated.text}. The code may be non-deterministic. ${determinismAdvice}`
   const refused = attempts.length === 0 ? '' : `\n\nReview the code: ${describeForbiddenActions(attempts)}.`
   const gaps = describeGaps(report.gaps).map(line => `\n- ${line}`)
   const unreached = gaps.length === 0 ? '' : `\n\nThe check did not cover everything:${gaps.join('')}`
@@ -81,19 +84,23 @@ const headlineGaps = {
 const namesMax = 3
 
 function describeResult(report: CheckReport): string {
-  const { passed, failure, histories, calls, events, seed, unspecified, isOutOfTime, gaps } = report
+  const { passed, failure, histories, calls, events, seed, unspecified, isOutOfTime, releaseHistories, gaps } = report
   const amount = `${calls} calls and ${events} events (seed ${seed})`
   if (failure !== undefined) {
     return `${failure.transcript}\n\n${failure.remedy}\n\nFound in ${histories} histories, ${amount}; reproduce it with seed ${failure.seed} and path ${failure.path} (--seed ${failure.seed}:${failure.path}).`
   }
-  if (!passed) return 'The upgrade was not checked, because no history ran. Allow more histories or more time.'
+  if (isOutOfTime)
+    return `The check has no verdict after ${describeExtent(report)}. Allow more time (--budget), or ask for fewer histories (--histories).`
+  if (!passed) return 'The upgrade was not checked, because no history ran. Allow more histories.'
   const isBlocked = gaps.some(({ kind }) => kind === 'neverSucceeded' || kind === 'neverChanged')
   return [
     `No defect found in ${describeExtent(report)}.`,
     ...(isBlocked
       ? ['If these methods need a login or existing data, give the first calls with `opening` in defineCalls.']
       : []),
-    ...(isOutOfTime ? ['To run all histories, allow more time (--budget).'] : []),
+    ...(histories < releaseHistories && releaseHistories > roundHistoriesMin
+      ? [`This contract needs ${releaseHistories} histories to try each method.`]
+      : []),
     ...(unspecified.length === 0
       ? []
       : [`The upgrade to version ${unspecified.join(', ')} has no specification, so only general rules were checked.`]),
@@ -101,7 +108,7 @@ function describeResult(report: CheckReport): string {
   ].join(' ')
 }
 
-/** Throws if the check has failed, or has run no generated test. The error contains the whole report. Use this function in tests. */
+/** Throws if the check has failed, or has no verdict. The error contains the whole report. Use this function in tests. */
 export function assertPassed(report: CheckReport): void {
   if (report.passed) return
   throw new Error(`${report.failure === undefined ? '' : 'The upgrade is wrong.\n'}${describeReport(report)}`)

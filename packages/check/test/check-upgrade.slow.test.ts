@@ -1,19 +1,18 @@
 import { describe, expect, it } from 'vitest'
 import { checkUpgrade, describeReport } from '../src/index.js'
 import { correctHandwritten, forgetfulShadow } from './handwritten/upgrades.js'
-import { checkWithoutTimeLimit, stopClock } from './time-limits.js'
+import { checkWithFixedSeed } from './fixed-seed.js'
 
 describe('the checker', () => {
   it.each(Object.entries(correctHandwritten))(
     'passes one history of %s',
     async (_, { unspecified = [], ...checked }) => {
-      const report = await checkWithoutTimeLimit({ ...checked, path: '1' })
+      const report = await checkWithFixedSeed({ ...checked, path: '1' })
       expect(report, describeReport(report)).toMatchObject({ passed: true, histories: 1, unspecified })
     }
   )
 
   it('shows the shortest call sequence for a shadow that forgets to remove an entry, and can replay it', async () => {
-    stopClock()
     const { failure, plannedHistories } = await checkUpgrade({ ...forgetfulShadow, seed: 1 })
     expect(plannedHistories).toBe(400)
     expect(failure).toMatchObject({ kind: 'sequence', seed: 1 })

@@ -3,7 +3,7 @@ import { command, defineClass, defineContract, Failed, query, type ObjectContext
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import { assertPassed, describeReport } from '../src/index.js'
-import { checkWithoutTimeLimit } from './time-limits.js'
+import { checkWithFixedSeed } from './fixed-seed.js'
 
 const board = defineContract('Board', {
   put: command(z.tuple([z.string()]), z.void()),
@@ -32,7 +32,7 @@ class Board {
 }
 
 const check = (old: typeof Board, patch: typeof Board, histories = 13) =>
-  checkWithoutTimeLimit({ versions: [defineClass(board, old), defineClass(board, patch)], budget: { histories } })
+  checkWithFixedSeed({ versions: [defineClass(board, old), defineClass(board, patch)], budget: { histories } })
 
 describe('a check without a network', () => {
   it('passes code that queues more calls for the second member than an outbox holds', async () => {

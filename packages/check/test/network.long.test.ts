@@ -2,7 +2,7 @@ import { defineNetwork, describeReport, type CheckUpgradeInit, type NetworkInit 
 import { command, defineClass, defineContract, query, type ObjectContext } from '@instar/simulator-runtime'
 import { describe, expect, it } from 'vitest'
 import * as z from 'zod'
-import { checkWithoutTimeLimit, stopClock } from './time-limits.js'
+import { checkWithFixedSeed } from './fixed-seed.js'
 
 const bank = defineContract('Bank', {
   pay: command(z.tuple([z.enum(['ada', 'ben']), z.int().min(1).max(100)]), z.void()),
@@ -47,7 +47,7 @@ const banks: NetworkInit = {
 }
 
 function check(patch: typeof Bank, network: NetworkInit | undefined, more: Partial<CheckUpgradeInit> = {}) {
-  return checkWithoutTimeLimit({
+  return checkWithFixedSeed({
     versions: [defineClass(bank, Bank), defineClass(bank, patch)],
     specifications: [network && defineNetwork(network)],
     budget: { histories: 4 },
@@ -78,7 +78,6 @@ describe('the check', () => {
         return super.pay(to, amount)
       }
     }
-    stopClock()
     const { failure } = await check(PaysTwice, banks)
     expect(failure?.transcript).toMatchInlineSnapshot(`
       "  0.000   ada, ben run version 2

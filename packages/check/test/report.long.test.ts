@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest'
 import { describeReport } from '../src/index.js'
 import { versions } from './desk.js'
-import { checkWithoutTimeLimit } from './time-limits.js'
+import { checkWithFixedSeed } from './fixed-seed.js'
 
 describe('the report of a check', () => {
   it('lists what no call sequence has covered', async () => {
-    const report = await checkWithoutTimeLimit({ versions, budget: { histories: 15 } })
+    const report = await checkWithFixedSeed({ versions, budget: { histories: 15 } })
     expect(report.passed, describeReport(report)).toBe(true)
     expect(describeReport(report).split('\n\n')[1]).toMatchInlineSnapshot(`
       "The check did not cover everything:

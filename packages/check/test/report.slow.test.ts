@@ -1,27 +1,29 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { z } from 'zod'
 import { assertPassed, checkUpgrade, defineSpecification, describeExtent, describeReport } from '../src/index.js'
 import { defineClass, defineContract, defineUpgrade, query, type SimulationContext } from '@instar/simulator-runtime'
 import { versions } from './desk.js'
-import { checkWithoutTimeLimit, stopClock } from './time-limits.js'
+import { checkWithFixedSeed } from './fixed-seed.js'
 
 const none = z.tuple([])
 
 describe('the report of a check', () => {
   it('says in its first line which commands had no effect, and what to do', async () => {
-    const report = await checkWithoutTimeLimit({ versions, budget: { histories: 2 } })
+    const report = await checkWithFixedSeed({ versions, budget: { histories: 2 } })
     expect(describeExtent(report)).toBe('2 histories; v1.unlock never succeeded; v1.remember never stored anything')
     expect(describeReport(report).split('\n')[0]).toMatch(
       /^No defect found in 2 histories; v1.unlock.*`opening` in defineCalls/
     )
   })
 
-  it('says in its first line that the time ran out', async () => {
-    const clock = stopClock()
-    const onProgress = () => void (clock.nowMs += 2000)
+  it('has no verdict if its time limit ends it early', async () => {
+    let nowMs = performance.now()
+    const spy = vi.spyOn(performance, 'now').mockImplementation(() => nowMs)
+    onTestFinished(() => spy.mockRestore())
+    const onProgress = () => void (nowMs += 2000)
     const report = await checkUpgrade({ versions, seed: 1, budget: { histories: 100_000, timeMs: 1000 }, onProgress })
-    expect(report).toMatchObject({ passed: true, isOutOfTime: true, plannedHistories: 100_000 })
-    expect(describeReport(report)).toMatch(/^No defect found in 1 of 100000 histories, because the time ran out/)
+    expect(report).toMatchObject({ passed: false, isOutOfTime: true, plannedHistories: 100_000 })
+    expect(() => assertPassed(report)).toThrow(/^The check has no verdict after 1 of 100000 histories/)
   })
 
   it.each([
@@ -40,20 +42,20 @@ describe('the report of a check', () => {
         }
       )
     const flaky = lampOf(() => isWrong(++runs))
-    const report = await checkWithoutTimeLimit({ versions: [lampOf(() => false), flaky], budget: { histories: 4 } })
+    const report = await checkWithFixedSeed({ versions: [lampOf(() => false), flaky], budget: { histories: 4 } })
     expect(report.passed, describeReport(report)).toBe(passed)
     expect((report.failure ?? report.unrepeated)?.text).toContain('watts')
     expect(describeReport(report).includes('failed once, and then passed every time')).toBe(passed)
   })
 
-  it.each([{ histories: 0 }, { timeMs: 0 }])('does not pass with the budget %o', async budget => {
-    const report = await checkUpgrade({ versions, budget })
+  it('does not pass without a history', async () => {
+    const report = await checkUpgrade({ versions, budget: { histories: 0 } })
     expect(() => assertPassed(report)).toThrow(/^The upgrade was not checked, because no history ran/)
   })
 
   it('restores the time zone of the process, also after concurrent checks', async () => {
     const before = process.env['TZ']
-    await Promise.all([1, 2].map(seed => checkWithoutTimeLimit({ versions, seed, path: '2' })))
+    await Promise.all([1, 2].map(seed => checkWithFixedSeed({ versions, seed, path: '2' })))
     expect(process.env['TZ']).toBe(before)
   })
 })
@@ -84,18 +86,18 @@ describe('a class that throws for an empty name', () => {
   const init = { budget: { histories: 2 } }
 
   it('is blamed, and not the simulation object that called it', async () => {
-    const { failure } = await checkWithoutTimeLimit({ ...init, versions: [throwing, upgrade] })
+    const { failure } = await checkWithFixedSeed({ ...init, versions: [throwing, upgrade] })
     expect(failure?.text).toBe('Names.initial in the class of version 1 threw: no letters')
     expect(failure?.transcript).toContain('→ v2.initial("")')
   })
 
   it('is blamed with its own version if it is a patch', async () => {
-    const { failure } = await checkWithoutTimeLimit({ ...init, versions: [mended, throwing] })
+    const { failure } = await checkWithFixedSeed({ ...init, versions: [mended, throwing] })
     expect(failure?.text).toBe('Names.initial in the class of version 2 threw: no letters')
   })
 
   it('does not fail the check of the patch that corrects it', async () => {
-    const report = await checkWithoutTimeLimit({ ...init, versions: [throwing, mended] })
+    const report = await checkWithFixedSeed({ ...init, versions: [throwing, mended] })
     expect(report.passed, describeReport(report)).toBe(true)
     expect(describeReport(report)).toMatch(/Some calls were skipped.*initial\(""\): Names \(version 1\) threw/)
   })
@@ -109,8 +111,6 @@ describe('a class that throws for an empty name', () => {
       shadows: { old: {}, new: {} },
       assume: { new: { initial: ([name]) => name !== '' } }
     })
-    assertPassed(
-      await checkWithoutTimeLimit({ ...init, versions: [throwing, upgrade], specifications: [specification] })
-    )
+    assertPassed(await checkWithFixedSeed({ ...init, versions: [throwing, upgrade], specifications: [specification] }))
   })
 })

@@ -15,7 +15,7 @@ describe('upgrade check', () => {
     'the tracker, with an extension and two derived upgrades',
     'the counter'
   ])('passes one history of %s', async name => {
-    const report = await checkUpgrade({ ...examples[name]!, seed: 1, path: '1', budget: { timeMs: Infinity } })
+    const report = await checkUpgrade({ ...examples[name]!, seed: 1, path: '1' })
     expect(report.passed, describeReport(report)).toBe(true)
   })
 })

@@ -10,7 +10,7 @@ describe('upgrade check', () => {
       versions: [first, upgrade],
       specifications: [specification],
       seed: 1,
-      budget: { histories: 2, timeMs: Infinity }
+      budget: { histories: 2 }
     })
     expect(report.passed, describeReport(report)).toBe(true)
   })

@@ -23,7 +23,7 @@ describe('upgrade check', () => {
       versions: [first, upgrade],
       specifications: [specification],
       seed,
-      budget: { histories: 40, timeMs: Infinity }
+      budget: { histories: 40 }
     })
     expect(report.passed, describeReport(report)).toBe(true)
   })
@@ -54,7 +54,7 @@ describe('upgrade check', () => {
       versions: [first, upgrade, thinCopies],
       specifications,
       seed: 1,
-      budget: { histories: 16, timeMs: Infinity }
+      budget: { histories: 16 }
     })
     expect(report.failure?.transcript, describeReport(report)).toMatch(/→ +\w+ calls \w+: v2\.merge\(.*InvalidInput/)
   })

@@ -59,8 +59,7 @@ describe('upgrade check finds in the split of a name that', () => {
     const report = await checkUpgrade({
       versions: [v3, upgrade],
       specifications: [calls],
-      seed: 1,
-      budget: { timeMs: Infinity }
+      seed: 1
     })
     expect(report.failure?.text, describeReport(report)).toMatch(message)
   })

@@ -59,7 +59,7 @@ export const errorCodes = [
    */
   'BundleLoadFailed',
   /**
-   * The check of a release has found lost data, or a crash that the running version does not have.
+   * The check of a release has found lost data, or a crash that the running version does not have. Or it has no verdict.
    * @fix Correct the module. If the finding is harmless, release with `--no-check`.
    */
   'UpgradeCheckFailed',

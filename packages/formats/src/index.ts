@@ -356,6 +356,7 @@ export {
   ruleOf,
   sortFindings
 } from './health/findings.js'
+export type { CheckResult, UndecidedCheck } from './health/check-result.js'
 export {
   type ColumnInventory,
   type DatabaseInventory,

@@ -36,7 +36,12 @@ export { encodeNetworkMembers, MembershipSnapshot, placeholderPeerId, type Class
 export { isUnawaitedCallError, suppressUnhandledCallRejection } from './call/pending-flow-calls.js'
 export { assertValidQueuedCall, createContractStub, wrapPeerCallError } from './call/peer-calls.js'
 export { mountCollections, nameMissingIndexes, type MountedCollection } from './collections/catalog.js'
-export { compileCollections, type CollectionType, type CollectionTypes } from './collections/collection-type.js'
+export {
+  compileCollections,
+  computeFingerprints,
+  type CollectionType,
+  type CollectionTypes
+} from './collections/collection-type.js'
 export { listIndexDefinitions } from './collections/catalog.js'
 export {
   createCollectionViews,
@@ -47,6 +52,7 @@ export {
 export { listRows, toCollectionPrefix } from './collections/indexes.js'
 export { formatKeyBytes } from './collections/ordered-key.js'
 export { decodeStoredValue, encodeStoredValue } from './collections/stored-value.js'
+export { DeadlineScheduler } from './deadlines.js'
 export { createNameMatcher } from './definition/derive/data-names.js'
 export { findLossInStoredValue } from './definition/derive/losses.js'
 export { inspectValidator } from './definition/derive/shapes/inspect.js'

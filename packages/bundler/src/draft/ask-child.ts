@@ -2,22 +2,21 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { forkConfined } from '@instar/sandbox/confinement'
 
-const ownPackage = fileURLToPath(new URL('../..', import.meta.url))
+/** The folder of this package, which a confined process may read. */
+export const ownPackage = fileURLToPath(new URL('../..', import.meta.url))
 
 /**
  * Sends a request to a new confined process, which can use only the files in `folder`, and no network.
  * Returns a `flaw` if the process fails, or does not respond in time.
- * @param script the compiled script of the process, relative to `dist`
  */
 export async function askChild<Reply>(
   request: object,
   folder: string,
-  timeoutMs: number,
-  script = 'draft/draft-child.js'
+  timeoutMs: number
 ): Promise<Reply | { readonly flaw: string }> {
   let reply: Reply | undefined
   const child = forkConfined({
-    module: join(ownPackage, 'dist', script),
+    module: join(ownPackage, 'dist/draft/draft-child.js'),
     package: ownPackage,
     read: [],
     write: folder,

@@ -1,13 +1,12 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createTemporaryFolder } from '@instar/disk'
+import type { CheckResult } from '@instar/formats'
+import { runConfinedCheck } from '@instar/sandbox/confinement'
 import type { BuiltBundle } from '../build-bundle.js'
 import { writeBundle } from '../bundle-files.js'
-import { askChild } from '../draft/ask-child.js'
+import { ownPackage } from '../draft/ask-child.js'
 import type { ValidatorReply, ValidatorRequest } from './compare-child.js'
-
-/** The comparison usually takes less than a second. A rule in code can hang, and that must not delay a release for long. */
-const timeoutMs = 20_000
 
 /** The bundles whose validators {@link compareBundleValidators} compares. */
 export interface ComparedBundles extends Pick<ValidatorRequest, 'isUpgrade'> {
@@ -16,8 +15,8 @@ export interface ComparedBundles extends Pick<ValidatorRequest, 'isUpgrade'> {
   readonly next: BuiltBundle
 }
 
-/** The differences between the validators of two bundles, or the reason why they could not be compared. */
-export type ValidatorComparison = ValidatorReply | { readonly flaw: string }
+/** The result of a comparison. It fails if a value is narrowed, which the author may have declared. */
+export type ValidatorComparison = CheckResult<ValidatorReply>
 
 /** Gives the same values to the validators of a published and a new bundle, in a confined process. */
 export async function compareBundleValidators({
@@ -36,7 +35,14 @@ export async function compareBundleValidators({
       module: await write('new', next),
       isUpgrade
     }
-    return await askChild<ValidatorReply>(request, folder, timeoutMs, 'validators/compare-child.js')
+    return await runConfinedCheck<ValidatorReply>({
+      module: join(ownPackage, 'dist/validators/compare-child.js'),
+      package: ownPackage,
+      read: [],
+      write: folder,
+      request,
+      isFailure: ({ differences }) => differences.some(each => each.isWidening !== true)
+    })
   } finally {
     await rm(folder, { recursive: true, force: true })
   }

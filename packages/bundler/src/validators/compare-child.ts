@@ -1,11 +1,10 @@
 // The confined process that loads a published and a new bundle, and compares their real validators for `compareBundleValidators`.
 
-import { once } from 'node:events'
 import { pathToFileURL } from 'node:url'
 import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 import { trapAmbientInputs } from '@instar/simulator-runtime/shapes'
 import { contractOfDefinition } from '@instar/simulator-runtime/topics'
-import { describeFailureOfConfinedCode, lockDown } from '@instar/sandbox/confinement'
+import { serveConfinedCheck, type CheckSession } from '@instar/sandbox/confinement'
 import { compareCodecs } from './compare-codecs.js'
 import type { ValidatorDifference } from './compare-details.js'
 import { compareValidators } from './compare-validators.js'
@@ -24,12 +23,15 @@ export interface ValidatorReply {
 
 type Definition = ClassDefinition | UpgradeDefinition
 
-const load = async (path: string) => ((await import(pathToFileURL(path).href)) as { default: Definition }).default
-
-async function compare({ published, module, isUpgrade }: ValidatorRequest): Promise<ValidatorReply> {
-  const definition = await load(module)
+async function compare(
+  { published, module, isUpgrade }: ValidatorRequest,
+  { importVersion }: CheckSession<ValidatorReply>
+): Promise<ValidatorReply> {
+  const load = (version: number, path: string) =>
+    importVersion(version, pathToFileURL(path).href) as Promise<Definition>
+  const definition = await load(2, module)
   const upgrade = isUpgrade && definition.instar === 'upgrade' ? definition : undefined
-  const old = published === undefined ? undefined : contractOfDefinition(await load(published))
+  const old = published === undefined ? undefined : contractOfDefinition(await load(1, published))
   const served = upgrade?.from ?? contractOfDefinition(definition)
   const ofPublished = old ? [...(await compareValidators(old, served)), ...(await compareCodecs(old, served))] : []
   const declared = upgrade?.derivation?.declared
@@ -38,12 +40,5 @@ async function compare({ published, module, isUpgrade }: ValidatorRequest): Prom
 }
 
 trapAmbientInputs()
-const attempts = lockDown()
-// Exit explicitly. The modules may have started timers that would keep the process alive.
-const reply = (message: object): void => void process.send?.(message, () => process.exit(0))
-const fail = (thrown: unknown): void => reply({ flaw: describeFailureOfConfinedCode(thrown, attempts) })
-process.once('disconnect', () => process.exit()).on('uncaughtException', fail)
 // zod leaves a rejected promise behind if an asynchronous rule throws.
-process.on('unhandledRejection', () => undefined)
-const [request] = (await once(process, 'message')) as [ValidatorRequest]
-await compare(request).then(reply, fail)
+await serveConfinedCheck(compare, () => true)

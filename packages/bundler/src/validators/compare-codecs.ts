@@ -2,6 +2,7 @@
 // other's bytes without a conversion.
 
 import { messageOf } from '@instar/formats'
+import { runAsVersion } from '@instar/sandbox/confinement'
 import type { Contract } from '@instar/simulator-runtime'
 import { findPathOfLostValue, inspectValidator, ShapeLinker } from '@instar/simulator-runtime/shapes'
 import { findTopic, listTopics, type TopicMethod } from '@instar/simulator-runtime/topics'
@@ -19,6 +20,8 @@ export async function compareCodecs(old: Contract, next: Contract): Promise<Vali
     // The peers convert the messages of an extension for the old nodes.
     const isPatch = hasSameStructure(link)
     for (const message of await listAgreedValues(link)) {
+      // Run the old codec alone first, so that its hang is not blamed on the new one.
+      await runAsVersion(1, () => tryToTransfer(before, before, message), method)
       const problem =
         findMisreading(before, after, message) ?? (isPatch ? findMisreading(after, before, message) : undefined)
       if (problem === undefined) continue

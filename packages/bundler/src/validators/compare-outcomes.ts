@@ -4,6 +4,7 @@
 // The comparison starts at the innermost types. It builds the values of an object or a list only from parts on which both validators agree.
 // So each difference is found where it arises, and a field without a valid sample does not hide the other fields.
 
+import { runAsVersion } from '@instar/sandbox/confinement'
 import {
   expandUnion,
   formatFirstIssue,
@@ -84,7 +85,7 @@ class OutcomeComparison {
     const candidates = new Set([...(await this.#listCandidates(shape, link)), ...(old ? assortedValues : [])])
     const [agreed, found]: [unknown[], Disagreement[]] = [[], []]
     for (const value of candidates) {
-      const before = old ? await validate(old, value) : { value }
+      const before = old ? await validate(old, value, 1) : { value }
       const difference = old && next && (await findDisagreement({ old, next, isSameType }, value, before))
       if (difference === undefined && 'value' in before) agreed.push(value)
       if (difference && !found.some(each => each.kind === difference.kind)) found.push(difference)
@@ -200,10 +201,10 @@ async function findDisagreement(
   before: Outcome
 ): Promise<Disagreement | undefined> {
   if ('refusal' in before && !pair.isSameType) return undefined
-  const after = await validate(pair.next, value)
+  const after = await validate(pair.next, value, 2)
   if ('refusal' in before) {
     if ('refusal' in after) return undefined
-    const kind = 'value' in (await validate(pair.old, after.value)) ? 'repairs' : 'acceptsMore'
+    const kind = 'value' in (await validate(pair.old, after.value, 1)) ? 'repairs' : 'acceptsMore'
     return { kind, what: `now accepts ${showValue(value)}` }
   }
   if ('refusal' in after) return { kind: 'narrows', what: `now refuses ${showValue(value)} (${after.refusal})` }
@@ -218,15 +219,20 @@ async function hasOtherOutput(pair: ValidatorPair, value: unknown, before: unkno
   const compared = [...old.keys(), ...(pair.isSameType ? next.keys() : [])]
   let paths = compared.filter(path => old.get(path) !== next.get(path))
   for (let i = 0; i < repeatCount && paths.length > 0; i++) {
-    const outcome = await validate(pair.old, value)
+    const outcome = await validate(pair.old, value, 1)
     const again = flattenValue('value' in outcome ? outcome.value : undefined)
     paths = paths.filter(path => again.get(path) === old.get(path))
   }
   return paths.length > 0
 }
 
+/** @param version 1 for the old validator, and 2 for the new one */
+function validate(validator: Validator, value: unknown, version: 1 | 2): Promise<Outcome> {
+  return runAsVersion(version, () => validateCopy(validator, value))
+}
+
 /** Validates a copy of a value, because a transform may change its input. An exception counts as a refusal, as it does for a caller. */
-async function validate(validator: Validator, value: unknown): Promise<Outcome> {
+async function validateCopy(validator: Validator, value: unknown): Promise<Outcome> {
   try {
     const result = await validator['~standard'].validate(typeof value === 'object' ? structuredClone(value) : value)
     return result.issues === undefined ? { value: result.value } : { refusal: formatFirstIssue(result.issues) }

@@ -1,4 +1,5 @@
 import * as fc from 'fast-check'
+import { noteProgress } from '@instar/sandbox/confinement'
 import type { Contract, Method } from '@instar/simulator-runtime'
 import { inspectValidator } from '@instar/simulator-runtime/internal'
 import { areEqualValues } from '../plain-values.js'
@@ -32,6 +33,13 @@ export interface VersionCallPool {
   readonly queries: readonly MethodCallPool[]
 }
 
+/** Which methods get no sample calls. */
+export interface CallPoolOptions {
+  /** Whether a method whose arguments cannot be generated is left out. It then counts as a method that has never succeeded. */
+  readonly isLenient?: boolean
+  readonly without?: string | undefined
+}
+
 const poolSize = 60
 
 /**
@@ -42,13 +50,14 @@ const poolSize = 60
 export function generateCallPools(
   lineage: VersionsUnderTest,
   given: ArgumentsByMethod,
-  seed: number
+  seed: number,
+  options: CallPoolOptions = {}
 ): readonly VersionCallPool[] {
   const pools: VersionCallPool[] = []
   for (let version = 1; version <= lineage.versions.length; version++) {
-    const { commands, queries } = generateVersionCallPool(lineage, version, given, seed)
-    const complete = (pool: MethodCallPool) =>
-      withOldCalls(pool, lineage.derived.get(version), listMethodCallPools(pools.slice(-1)))
+    const { commands, queries } = generateVersionCallPool(lineage, version, given, seed, options)
+    const previous = listMethodCallPools(pools.slice(-1))
+    const complete = (pool: MethodCallPool) => withOldCalls(pool, lineage.derived.get(version), previous)
     pools.push({ commands: commands.map(complete), queries: queries.map(complete) })
   }
   return pools
@@ -64,6 +73,7 @@ function withOldCalls(
   previous: readonly MethodCallPool[]
 ): MethodCallPool {
   const { version, method, calls, accepts } = pool
+  noteProgress()
   const pair = step?.derivation.methods.find(each => each.new === method)
   const old = previous.find(each => each.method === pair?.old)?.calls.slice(-poolSize / 2) ?? []
   const converted = old.flatMap(({ args }) => {
@@ -121,25 +131,31 @@ function generateVersionCallPool(
   lineage: VersionsUnderTest,
   version: number,
   given: ArgumentsByMethod,
-  seed: number
+  seed: number,
+  { isLenient = false, without }: CallPoolOptions
 ): VersionCallPool {
   const contract = contractOfVersion(lineage, version)
   const revisions = [...lineage.classes.keys()]
   const own = revisions.indexOf(revisionOfVersion(lineage, version))
   const [asNew, asOld] = [revisions[own], revisions[own + 1]].map(to => lineage.specifications.get(to ?? 0)?.init)
   const assumed = collectInheritedFunctions<ArgumentsPredicate>(lineage, version, 'assume')
-  const generators = createArgumentGenerators(contract, {
-    ...collectInheritedFunctions<ArgumentsByMethod[string]>(lineage, version, 'arguments'),
-    ...asNew?.arguments,
-    ...asOld?.arguments,
-    ...given
-  })
+  const generators = createArgumentGenerators(
+    contract,
+    {
+      ...collectInheritedFunctions<ArgumentsByMethod[string]>(lineage, version, 'arguments'),
+      ...asNew?.arguments,
+      ...asOld?.arguments,
+      ...given
+    },
+    isLenient
+  )
   const commands: MethodCallPool[] = []
   const queries: MethodCallPool[] = []
   for (const [method, declared] of Object.entries(contract.methods)) {
     const arbitrary = generators.get(method)
     // Skip flows: they are not atomic, so their results cannot be predicted (§9). The commands that flows use are still checked.
-    if (arbitrary === undefined) continue
+    if (arbitrary === undefined || method === without) continue
+    noteProgress(version, method)
     const assumptions = [assumed[method], asNew?.assume?.new?.[method], asOld?.assume?.old?.[method]] as ReadonlyArray<
       ArgumentsPredicate | undefined
     >
@@ -148,7 +164,7 @@ function generateVersionCallPool(
     const samples = sampleArbitrary(arbitrary, poolSize, seed)
     const calls = samples.filter(accepts).map(args => ({ version, method, args }))
     // The author may exclude a whole method with `assume`. The report then says that the method never succeeded.
-    if (calls.length === 0 && samples.some(args => acceptsArguments(declared, args))) continue
+    if (calls.length === 0 && (isLenient || samples.some(args => acceptsArguments(declared, args)))) continue
     if (calls.length === 0) {
       throw new TypeError(
         `None of ${poolSize} generated arguments is accepted by ${contract.name}.${method}. Provide them with defineCalls: arguments: { ${method}: fc => fc.tuple(…) }.`
@@ -156,6 +172,7 @@ function generateVersionCallPool(
     }
     ;(declared.kind === 'command' ? commands : queries).push({ version, method, calls, accepts })
   }
+  noteProgress()
   return { commands, queries }
 }
 
@@ -165,13 +182,18 @@ export type ArgumentGenerators = ReadonlyMap<string, fc.Arbitrary<readonly unkno
 /**
  * Returns an argument generator for every method of a contract. If the author supplied no generator, it is derived from the validator.
  *
- * @throws TypeError that names the methods whose arguments the author has to provide
+ * @throws TypeError that names the methods whose arguments the author has to provide, unless `isLenient` is set
  */
-export function createArgumentGenerators(contract: Contract, given: ArgumentsByMethod): ArgumentGenerators {
+export function createArgumentGenerators(
+  contract: Contract,
+  given: ArgumentsByMethod,
+  isLenient = false
+): ArgumentGenerators {
   const generators = new Map<string, fc.Arbitrary<readonly unknown[]>>()
   const missing: string[] = []
   for (const [name, method] of Object.entries(contract.methods)) {
     if (method.kind === 'flow') continue
+    noteProgress()
     try {
       generators.set(name, given[name]?.(fc) ?? deriveArgumentsArbitrary(method))
     } catch (error) {
@@ -179,7 +201,7 @@ export function createArgumentGenerators(contract: Contract, given: ArgumentsByM
       missing.push(`${name} (${error.message})`)
     }
   }
-  if (missing.length > 0) {
+  if (missing.length > 0 && !isLenient) {
     const example = missing[0]?.split(' ')[0] ?? ''
     throw new TypeError(
       `Cannot generate arguments for ${missing.map(each => `${contract.name}.${each}`).join(', ')}. Provide them with defineCalls: arguments: { ${example}: fc => fc.tuple(…) }.`

@@ -19,6 +19,7 @@ import {
   type TestRequestContext
 } from '../reference/reference-object.js'
 import { secondMemberId } from '../versions.js'
+import { narrowPools } from './slices.js'
 import type { CallStep, TestHistory } from './steps.js'
 import { areSameResponses, type CheckedCall, toCheckedCallKey } from '../reference/calls.js'
 
@@ -38,6 +39,7 @@ const addedProbes = { call: { addedCount: 1, keptCount: 2 }, event: { addedCount
  * which argument. So the chooser tries combinations on a copy of the expected state, and prefers a call that has an effect.
  */
 export class CallChooser {
+  readonly #pools: readonly VersionCallPool[]
   readonly #methods: readonly MethodCallPool[]
   readonly #queries: ReadonlySet<MethodCallPool>
   readonly #history: TestHistory
@@ -48,8 +50,10 @@ export class CallChooser {
   #pages: readonly CheckedCall[] = []
 
   constructor(pools: readonly VersionCallPool[], history: TestHistory, objectOf: ReferenceObjectLookup) {
-    this.#methods = listMethodCallPools(pools)
-    this.#queries = new Set(pools.flatMap(each => each.queries))
+    const used = narrowPools(pools, history.slice)
+    this.#pools = pools
+    this.#methods = listMethodCallPools(used)
+    this.#queries = new Set(used.flatMap(each => each.queries))
     this.#history = history
     this.#objectOf = objectOf
   }
@@ -62,7 +66,7 @@ export class CallChooser {
   recordCall(call: CheckedCall, response: CallResponse): void {
     // A test with `isFixed` must replay its calls unchanged, so do not collect values to reuse as arguments.
     if (this.#history.isFixed || this.#pages.includes(call)) return
-    this.#earlier.add(call, response, !this.#queries.has(this.#poolOf(call)))
+    this.#earlier.add(call, response, this.#pools[call.version - 1]?.queries.includes(this.#poolOf(call)) !== true)
   }
 
   /**
@@ -208,7 +212,9 @@ export class CallChooser {
   }
 
   #poolOf({ version, method }: CheckedCall): MethodCallPool {
-    return this.#methods.find(each => each.version === version && each.method === method) as MethodCallPool
+    const isCalled = (each: MethodCallPool): boolean => each.version === version && each.method === method
+    // An opening call may lie outside the slice.
+    return (this.#methods.find(isCalled) ?? listMethodCallPools(this.#pools).find(isCalled)) as MethodCallPool
   }
 }
 

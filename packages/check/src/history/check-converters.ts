@@ -18,6 +18,7 @@ import {
 } from '../versions.js'
 import { CallChooser } from './call-chooser.js'
 import type { HistoryResult, TranscriptLine } from './result.js'
+import { narrowPools } from './slices.js'
 import { isLifecycleEvent, type CallStep, type TestHistory } from './steps.js'
 
 /**
@@ -94,7 +95,9 @@ export async function checkConvertersInMemory(
   function sampleNewQueries(step: DerivedUpgradeOrExtension): CheckedCall[] {
     const random = createSeededRandom(steps.at(-1)?.moment.seed ?? 0)
     const added =
-      pools[step.version - 1]?.queries.filter(each => findMethodPair(step, 'down', each.method) === undefined) ?? []
+      narrowPools(pools, history.slice)[step.version - 1]?.queries.filter(
+        each => findMethodPair(step, 'down', each.method) === undefined
+      ) ?? []
     return added.flatMap(({ calls, accepts }) => [
       ...chooser.generateVariants(history.withOpeningValues(pickRandom(calls, random), accepts, random), random)
     ])

@@ -11,6 +11,7 @@ import {
   generateCallPools,
   listMethodCallPools,
   type ArgumentsByMethod,
+  type CallPoolOptions,
   type MethodCallPool,
   type VersionCallPool
 } from '../arguments/call-pools.js'
@@ -19,8 +20,23 @@ import { deriveHistorySeed, pickRandom, pickRandomInteger, pickWeighted, type Ra
 import { ReferenceObject } from '../reference/reference-object.js'
 import { classOfRevision, type VersionsUnderTest } from '../versions.js'
 import { CallChooser } from './call-chooser.js'
-import { createEdgeCaseClock, createRegularUtcClock, runInTimeZone, type HistoryClock } from './clock.js'
+import {
+  createEdgeCaseClock,
+  createRegularUtcClock,
+  defaultTimeZone,
+  runInTimeZone,
+  type HistoryClock
+} from './clock.js'
+import { surveyMethods } from './method-survey.js'
 import { type OpeningCallSequence, OpeningCallsGenerator } from './opening-calls.js'
+import {
+  narrowPools,
+  planRound,
+  roundHistoriesMin,
+  wholeContractMethodsMax,
+  type SliceVisit,
+  type SurveyedMethod
+} from './slices.js'
 import {
   isLifecycleEvent,
   testCallerNames,
@@ -67,6 +83,9 @@ export class HistoryGenerator {
   readonly #seed: number
   readonly #limits: ValidatorLimits
   readonly #openings: readonly OpeningCallsGenerator[]
+  /** The rounds that have been planned so far. Only a large contract has any. */
+  readonly #rounds: SliceVisit[][] = []
+  #survey: Promise<readonly SurveyedMethod[]> | undefined
 
   /**
    * Creates the generator of histories. The kind of a history, such as its size, depends only on its index. So checks with different seeds
@@ -74,10 +93,10 @@ export class HistoryGenerator {
    *
    * @throws TypeError that names the methods whose arguments the author has to provide
    */
-  constructor(lineage: VersionsUnderTest, given: ArgumentsByMethod, seed: number) {
+  constructor(lineage: VersionsUnderTest, given: ArgumentsByMethod, seed: number, options?: CallPoolOptions) {
     this.#lineage = lineage
     this.#seed = seed
-    this.pools = generateCallPools(lineage, given, seed)
+    this.pools = generateCallPools(lineage, given, seed, options)
     this.#openings = this.pools.flatMap((pool, i) =>
       lineage.calls.get(i + 1)?.opening === undefined ? [] : [new OpeningCallsGenerator(i + 1, lineage, pool)]
     )
@@ -88,8 +107,14 @@ export class HistoryGenerator {
     )
   }
 
+  /** Returns the number of histories after which the check has tried each part of the contract. */
+  async countHistoriesPerRound(): Promise<number> {
+    await this.#findVisit(0)
+    return this.#rounds[0]?.length ?? roundHistoriesMin
+  }
+
   async generateHistory(number: number): Promise<TestHistory> {
-    if (isTour(number)) return this.#generateOfSize(number, 'tour')
+    if (isTour((await this.#findVisit(number)).turn)) return this.#generateOfSize(number, 'tour')
     if (number % 20 !== 14) return this.#generateOfSize(number, number % 40 === 26 ? 'long' : 'ordinary')
     const turn = Math.floor(number / 20)
     const commands = largeStateCommands[turn % largeStateCommands.length] as number
@@ -114,8 +139,33 @@ export class HistoryGenerator {
   }
 
   /** Like {@link generateShortHistory}, but most of the first results are tours. */
-  generateTourOrShortHistory(number: number): Promise<TestHistory> {
-    return this.#generateOfSize(number, isTour(number) ? 'tour' : 'ordinary')
+  async generateTourOrShortHistory(number: number): Promise<TestHistory> {
+    return this.#generateOfSize(number, isTour((await this.#findVisit(number)).turn) ? 'tour' : 'ordinary')
+  }
+
+  async #findVisit(number: number): Promise<SliceVisit> {
+    if (this.pools.every(each => each.commands.length + each.queries.length <= wholeContractMethodsMax))
+      return { turn: number }
+    const methods = await (this.#survey ??= runInTimeZone(defaultTimeZone, () => this.#surveyMethods()))
+    for (let [round, at] = [0, number]; ; round++) {
+      const visits = (this.#rounds[round] ??= planRound(
+        methods,
+        round,
+        createSeededRandom(deriveHistorySeed(this.#seed, ~round))
+      ))
+      const visit = visits[at]
+      if (visit !== undefined) return visit
+      at -= visits.length
+    }
+  }
+
+  async #surveyMethods(): Promise<readonly SurveyedMethod[]> {
+    const { zone, firstMs: now } = createRegularUtcClock()
+    const opened = await this.#openings[0]?.generateSequence(now, createSeededRandom(0))
+    const { steps, headers, withOpeningValues } = opened ?? noOpeningCalls
+    const first = { now, seed: 0, caller: testCallerNames[0], headers }
+    const opening = { start: 1, zone, first, setup: [], steps, isFixed: false, probes: [], withOpeningValues }
+    return surveyMethods(this.#lineage, this.pools, opening)
   }
 
   #chooseEdgeCases(number: number, random: Random): EdgeCaseMutator {
@@ -131,7 +181,8 @@ export class HistoryGenerator {
     const opened = opening
       ? await runInTimeZone(clock.zone, () => opening.generateSequence(clock.firstMs, random))
       : noOpeningCalls
-    return buildHistory(this.#lineage, this.pools, size, {
+    const { slice } = await this.#findVisit(number)
+    const history = buildHistory(this.#lineage, narrowPools(this.pools, slice), size, {
       random,
       start,
       opened,
@@ -140,6 +191,7 @@ export class HistoryGenerator {
       hasManyCallers: number % 7 >= 5,
       focus: undefined
     })
+    return { ...history, slice }
   }
 
   /**
@@ -399,11 +451,12 @@ const stateBytesMax = 512 * 1024
 async function generateLargeStateCommands(
   { commands, shape }: LargeState,
   object: ReferenceObject,
-  pool: VersionCallPool,
+  whole: VersionCallPool,
   history: TestHistory,
   random: Random
 ): Promise<readonly CallStep[]> {
-  const chooser = new CallChooser([pool], history, () => object)
+  const [pool = whole] = narrowPools([whole], history.slice)
+  const chooser = new CallChooser([whole], history, () => object)
   const weights = new Map(pool.commands.map(each => [each, 1]))
   const kept = history.steps.flatMap(step =>
     !isLifecycleEvent(step) && step.isOpening && step.call.version === 1 ? [step] : []

@@ -1,5 +1,6 @@
 import { InstarError, messageOf } from '@instar/formats'
-import type { SimulationObjectFailure } from '@instar/simulator-runtime/internal'
+import { runAsVersion } from '@instar/sandbox/confinement'
+import { DeadlineScheduler, type SimulationObjectFailure } from '@instar/simulator-runtime/internal'
 import { createTestObject, TestBrowser, type TestObject } from '@instar/simulator-runtime/testing'
 import { createViolationError } from '../violation.js'
 import {
@@ -38,16 +39,18 @@ export interface CommandId {
 const concurrentQueryCount = 24
 
 /**
- * Limits that are relaxed for the check, because it does not treat large results or slow code as mistakes. The outbox is unlimited, because
+ * Limits that are relaxed for the check, because it does not treat large results as mistakes. The outbox is unlimited, because
  * the check never delivers the queued calls.
  */
 const relaxedLimits = {
   keptAnswerBytesMax: Infinity,
-  simulationMsMax: 2500,
   outboxCallsMax: Infinity,
   outboxCallsPerPeerMax: Infinity,
   outboxBytesMax: Infinity
 }
+
+/** The longest delay of a timer. */
+const neverMs = 2 ** 31 - 1
 
 /** The real code of all versions, running on a real database. The check controls the clock, the random numbers and the callers. */
 export class ObjectUnderTest {
@@ -60,6 +63,7 @@ export class ObjectUnderTest {
   readonly #versions: VersionDefinitions
   readonly #lastIds = new Map<string, CommandId>()
   #object: TestObject | undefined
+  #life: VersionLifecycle | undefined
   #runningCalls = 0
   #calls = 0
 
@@ -101,14 +105,18 @@ export class ObjectUnderTest {
     const restore = (view: StateViews['state'], collections: StateViews['collections']) =>
       state?.writeTo({ state: view, collections }, collectionsOfVersion(this.#lineage, 1))
     if (state !== undefined) Object.assign(first, { initialize: restore })
-    this.#object = await reportErrorsAsViolations(() =>
+    this.#life = life
+    const create = () =>
       createTestObject({
         versions: this.#versions,
         directory,
         start: life.current,
         lowest: life.low,
         keepBefore: 'ifNeeded',
+        transformMs: neverMs,
         overrides: {
+          // The host's clock stands still, because a timeout would make the verdict depend on the machine. The supervisor ends a hang.
+          deadlines: new DeadlineScheduler(() => 0),
           peer: classOfRevision(this.#lineage, 1).members[0],
           now: () => this.moment.now,
           random: () => (this.#runningCalls > 0 ? this.moment.seed : Math.random()),
@@ -120,7 +128,7 @@ export class ObjectUnderTest {
           openState: this.stored.open
         }
       })
-    )
+    this.#object = await runAsVersion(life.current, () => reportErrorsAsViolations(create))
     Object.assign(first, { initialize })
     this.#object.setClasses(listMembersForSingleNodeTest(classOfRevision(this.#lineage, 1)))
     for (const caller of callers)
@@ -150,7 +158,10 @@ export class ObjectUnderTest {
     this.#runningCalls++
     const { caller, headers } = this.moment
     const browser = headers && new TestBrowser(headers)
-    const response = await captureCallResponse(this.object.call(version, method, args, { caller, browser, ...id }))
+    // Once a newer version has taken part, its code or its data may be the cause of a hang.
+    const newest = Math.max(this.#life?.high ?? version, this.#life?.reached ?? version)
+    const call = () => captureCallResponse(this.object.call(version, method, args, { caller, browser, ...id }))
+    const response = await runAsVersion(newest, call, method)
     this.#runningCalls--
     if (!isErrorResponse(response) || response.code !== 'OutOfContract') return response
     return { ...response, message: this.recorder.describeErrorOrigin(response.message) ?? response.message }

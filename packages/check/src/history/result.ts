@@ -35,6 +35,8 @@ export interface HistoryResult {
   readonly coverage: GeneratedTestCoverage
   /** The names of the data that the old class would have changed during a trial, and that a rollback has left as it was before. */
   readonly staleData?: readonly string[]
+  /** The calls of steps that have failed because the confinement has refused a connection or a file. They are not among the steps of `ran`. */
+  readonly refusedCalls?: readonly CheckedCall[]
   /** The steps that actually ran, with their final arguments. Steps after a failure are omitted. */
   readonly ran: TestHistory
 }

@@ -1,4 +1,5 @@
 import { mkdir, rm } from 'node:fs/promises'
+import { noteProgress } from '@instar/sandbox/confinement'
 import type { ReverseDefinition } from '@instar/simulator-runtime'
 import { isStatePreservingVersion } from '@instar/simulator-runtime/internal'
 import type { VersionCallPool } from '../arguments/call-pools.js'
@@ -30,6 +31,7 @@ import {
 } from '../versions.js'
 import { CallChooser } from './call-chooser.js'
 import { applyLifecycleEvent, type CommandId, ObjectUnderTest, type ReferenceModels } from './object-under-test.js'
+import { RefusedCalls, RestartHistoryError } from './refused-calls.js'
 import { assertShadowRunConsistent, ResponseVerifier } from './response-verifier.js'
 import type { HistoryResult, ObservedResponse, TranscriptLine } from './result.js'
 import {
@@ -77,18 +79,27 @@ interface HistoryRun {
    * Receives each response. With this listener, the history continues after a result that differs from the expected one, and after a
    * transform that is not repeatable.
    */
-  readonly onResponse?: (observed: ObservedResponse) => void
+  readonly onResponse?: ((observed: ObservedResponse) => void) | undefined
 }
 
 /** Runs a sequence of calls and events on the real code, and compares every response with the correct one (R6–R10). */
 export async function runHistory(run: HistoryRun): Promise<HistoryResult> {
-  const real = new ObjectUnderTest(run.lineage, run.history.first)
-  await mkdir(run.directory, { recursive: true })
-  try {
-    return await new HistoryRunner(run, real).run()
-  } finally {
-    await real.close()
-    await rm(run.directory, { recursive: true, force: true })
+  const refusals = new RefusedCalls()
+  for (;;) {
+    const real = new ObjectUnderTest(run.lineage, run.history.first)
+    const responses: ObservedResponse[] = []
+    const onResponse = run.onResponse && ((each: ObservedResponse) => void responses.push(each))
+    await mkdir(run.directory, { recursive: true })
+    try {
+      const result = await new HistoryRunner({ ...run, onResponse }, real, refusals).run()
+      for (const each of responses) run.onResponse?.(each)
+      return result
+    } catch (error) {
+      if (!(error instanceof RestartHistoryError)) throw error
+    } finally {
+      await real.close()
+      await rm(run.directory, { recursive: true, force: true })
+    }
   }
 }
 
@@ -104,6 +115,8 @@ class HistoryRunner {
   readonly #references: ReferenceModels = { now: undefined, before: undefined }
   readonly #lines: TranscriptLine[] = []
   readonly #executedSteps: HistoryStep[] = []
+  readonly #refusals: RefusedCalls
+  readonly #refusedCalls: CheckedCall[] = []
   #preexistingFaults: PreexistingFaults | undefined
   #last: { readonly call: CheckedCall; readonly id: CommandId; readonly answer: CallResponse } | undefined
   /** True if the test must end, because the correct responses to later calls are unknown. */
@@ -111,11 +124,12 @@ class HistoryRunner {
   /** True once the test has continued after a wrong result. */
   #hasDiverged = false
 
-  constructor(run: HistoryRun, real: ObjectUnderTest) {
+  constructor(run: HistoryRun, real: ObjectUnderTest, refusals: RefusedCalls) {
     const { lineage, history, pools } = run
     const { recorder, failures, stored } = real
     this.#run = run
     this.#real = real
+    this.#refusals = refusals
     this.#lifecycle = new VersionLifecycle(lineage, history.start)
     const shared = { life: this.#lifecycle, reference: () => this.#reference }
     this.#oracle = new DerivedUpgradeOracle({
@@ -136,6 +150,7 @@ class HistoryRunner {
       await this.#start()
       for (const step of this.#run.history.steps) {
         if (this.#isOver) break
+        noteProgress()
         await (isLifecycleEvent(step) ? this.#applyLifecycleEvent(step) : this.#runCallStep(step))
       }
       return this.#result()
@@ -156,7 +171,8 @@ class HistoryRunner {
     for (const [step, { matchedNames }] of this.#oracle.converters)
       this.#coverage.recordStoredMatches(step, matchedNames)
     const staleData = [...this.#trialWrites.staleData]
-    return { lines: this.#lines, calls: this.#real.calls, events, coverage: this.#coverage.coverage, staleData, ran }
+    const [{ calls }, { coverage }] = [this.#real, this.#coverage]
+    return { lines: this.#lines, calls, events, coverage, staleData, refusedCalls: this.#refusedCalls, ran }
   }
 
   async #start(): Promise<void> {
@@ -278,17 +294,25 @@ class HistoryRunner {
     if ((await this.#preexistingFaults?.isFaulty(call, moment)) === true) return
     this.#executedSteps.push({ ...step, call })
     this.#real.moment = moment
-    await this.#callAndCompare(
-      call,
-      beside !== undefined && this.#lifecycle.serves(beside.version) ? beside : undefined
-    )
+    const query = beside !== undefined && this.#lifecycle.serves(beside.version) ? beside : undefined
+    if (this.#refusals.isExcluded(call) || !(await this.#callAndCompare(call, query))) {
+      this.#executedSteps.pop()
+      this.#refusedCalls.push(call)
+      return
+    }
     if (this.#oracle.running !== undefined) await writeBack?.assertNothingErased(call, this.#oracle.running)
     this.#verifier.clearResponses()
     await this.#runProbes()
     await this.#oracle.discardApproximation()
   }
 
-  async #callAndCompare(call: CheckedCall, beside: CheckedCall | undefined): Promise<void> {
+  /** Whether a response is a failure that the confinement has caused, and that has left all simulation objects intact. */
+  #isFailedByConfinement(response: CallResponse | undefined): boolean {
+    return this.#refusals.hasFailed(response) && this.#real.failures.length === 0
+  }
+
+  /** Returns false if the confinement has made the call fail. */
+  async #callAndCompare(call: CheckedCall, beside: CheckedCall | undefined): Promise<boolean> {
     const { lineage } = this.#run
     const [revision, current] = [
       revisionOfVersion(lineage, call.version),
@@ -302,9 +326,11 @@ class HistoryRunner {
     this.#real.recorder.begin()
     const id = isCommand ? this.#real.nextCommandId() : undefined
     const { scheduled } = this.#real
+    this.#refusals.beginCall()
     const answering = this.#real.call(call, id)
     const besideAnswers = beside === undefined ? [] : await this.#real.queryConcurrently(beside)
     const answer = await answering
+    if (this.#isFailedByConfinement(answer)) return false
     if (this.#real.scheduled > scheduled) this.#coverage.recordSideEffect(call)
     if (id !== undefined) this.#last = { call, id, answer }
     await this.#check(call, answer, () => this.#compare(call, answer))
@@ -316,12 +342,14 @@ class HistoryRunner {
       this.#coverage.recordStateChange(call, storedBefore, await stored())
     const besideAfter =
       beside === undefined ? undefined : await this.#reference.predictResponse(beside, this.#real.moment)
-    if (beside === undefined || besideBefore === undefined || besideAfter === undefined) return
+    if (beside === undefined || besideBefore === undefined || besideAfter === undefined) return true
     for (const each of besideAnswers) {
+      if ([each, besideBefore, besideAfter].some(some => this.#isFailedByConfinement(some))) continue
       await this.#verifier
         .compareConcurrentQuery(beside, each, besideBefore, besideAfter)
         .catch((error: unknown) => this.#fail(error, `beside it, ${formatCallAndResponse(beside, each)}`, beside))
     }
+    return true
   }
 
   async #compare(call: CheckedCall, response: CallResponse): Promise<void> {
@@ -363,11 +391,15 @@ class HistoryRunner {
     )
     for (const probe of this.#chooser.probes) {
       if (!this.#lifecycle.serves(probe.version) || reverse?.changes?.includes(probe.method) === true) continue
+      if (this.#refusals.isExcluded(probe)) continue
+      this.#refusals.beginCall()
       const expected = await this.#reference.predictResponse(probe, moment)
+      if (this.#isFailedByConfinement(expected)) continue
       const mayBeFaulty = expected === undefined || (isErrorResponse(expected) && expected.code === 'OutOfContract')
       if (mayBeFaulty && (await this.#preexistingFaults?.isFaulty(probe, moment)) === true) continue
       recorder.begin()
       const response = await this.#real.call(probe)
+      if (this.#isFailedByConfinement(response)) continue
       await this.#check(probe, response, async () => {
         this.#verifier.assertNoSimulationFailed()
         this.#verifier.assertInContract(response)
@@ -387,6 +419,7 @@ class HistoryRunner {
       onResponse?.(observed)
     } catch (error) {
       const violation = error instanceof ViolationError ? error.flaw : undefined
+      this.#refusals.restartIfCause(call, violation)
       onResponse?.({ ...observed, violation })
       if (onResponse === undefined || !isWrongResult(violation))
         await this.#fail(error, formatCallAndResponse(call, response), call)

@@ -4,9 +4,12 @@ import { isLifecycleEvent, type CallStep, type TestHistory } from './steps.js'
 export interface ShrinkHistoryInit {
   /** Runs a simplified variant of a failed test. If it fails in the same way, returns the variant, cut off after the failing step. */
   readonly fails: (history: TestHistory) => Promise<TestHistory | undefined>
-  readonly isOver: () => boolean
+  /** The variants may have about this many steps in all. A bound on the work gives the same result on every machine. */
+  readonly stepsMax: number
 }
 
+/** A setup command runs in memory and without probes, so this many cost as much as one step. */
+const setupCommandsPerStep = 20
 /** If a test has at most this many setup commands, they are turned into regular steps, so that they appear in the transcript. */
 const shownCommandsMax = 20
 
@@ -14,11 +17,15 @@ const shownCommandsMax = 20
  * Simplifies a failed test while preserving the failure. An unusual time zone, a second caller or a large state remains only if it is
  * needed to reproduce the failure.
  */
-export async function shrinkHistory(failed: TestHistory, { fails, isOver }: ShrinkHistoryInit): Promise<void> {
+export async function shrinkHistory(failed: TestHistory, { fails, stepsMax }: ShrinkHistoryInit): Promise<void> {
   let history = failed
+  let stepCount = 0
 
   async function attempt(change: Partial<TestHistory>): Promise<boolean> {
-    const simpler = isOver() ? undefined : await fails({ ...history, ...change })
+    if (stepCount >= stepsMax) return false
+    const variant = { ...history, ...change }
+    stepCount += 1 + variant.steps.length + variant.setup.length / setupCommandsPerStep
+    const simpler = await fails(variant)
     history = simpler ?? history
     return simpler !== undefined
   }

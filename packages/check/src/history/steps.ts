@@ -55,6 +55,8 @@ export interface TestHistory {
   readonly isFixed: boolean
   /** Queries that are made after every step, at every served version. */
   readonly probes: readonly CheckedCall[]
+  /** The methods from which the test draws its calls. Absent if it uses the whole contract. */
+  readonly slice?: ReadonlySet<string> | undefined
   /** Puts values from the author's opening calls, such as a login token, into the arguments that take them. */
   readonly withOpeningValues: (call: CheckedCall, accepts: ArgumentsPredicate, random: Random) => CheckedCall
 }

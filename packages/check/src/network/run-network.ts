@@ -1,5 +1,6 @@
 import { rm } from 'node:fs/promises'
 import { CallError, isImplementationError, messageOf, type CallErrorCode } from '@instar/formats'
+import { noteProgress } from '@instar/sandbox/confinement'
 import type { Contract, StubOf } from '@instar/simulator-runtime'
 import {
   areSameContracts,
@@ -114,6 +115,7 @@ class NetworkRunner {
         await this.#start()
         for (const step of scenario.steps) {
           steps.push(step)
+          noteProgress()
           await this.#network.run(step.pauseMs)
           if (this.#failure !== undefined) return
           this.#network.reseed(step.seed)
@@ -177,6 +179,7 @@ class NetworkRunner {
         // Watch for errors at the sending node too. The sender refuses some calls locally, such as a call that its class has not declared,
         // and the author's code may swallow the error.
         onCallEnded: ({ peer, method, outcome }) => {
+          noteProgress()
           if (outcome !== 'ok' && isBug(outcome))
             this.#fail({ kind: 'type', text: `the call of ${method} from ${name} to ${peer} failed with ${outcome}` })
         }

@@ -58,6 +58,8 @@ interface IndexRows {
 export class MemoryState {
   #committed = new WriteLayer()
   #indexes: IndexRows | undefined
+  /** Receives the name of the data, as in {@link toDataName}, whenever a call reads or writes an entry or an index. */
+  onAccess: ((name: string) => void) | undefined
 
   static async fromView(view: ReadOnlyStateView): Promise<MemoryState> {
     const entries = await view.iterator<Buffer, Buffer>(asBytes).all()
@@ -121,7 +123,7 @@ export class MemoryState {
   /** Returns the views of a query. */
   read(types: CollectionTypes): StateViews {
     const { mounted, rows } = this.#indexesFor(types)
-    return createContextViews(createLayerAccess([this.#committed, rows]), mounted)
+    return this.#createViews(createLayerAccess([this.#committed, rows]), mounted)
   }
 
   /** Runs `use` with the views of a command, and keeps the changes if `use` succeeds. If `use` throws, the state stays unchanged. After a redirect, `use` calls `discardLaterWrites`. */
@@ -130,7 +132,7 @@ export class MemoryState {
     use: (views: StateViews, discardLaterWrites: () => void) => T | Promise<T>
   ): Promise<T> {
     const [{ mounted, rows }, written] = [this.#indexesFor(types), new WriteLayer()]
-    const views = createContextViews(createLayerAccess([this.#committed, rows, written], written), mounted)
+    const views = this.#createViews(createLayerAccess([this.#committed, rows, written], written), mounted)
     let kept = written.entries
     const result = await use(views, () => (kept = new Map(kept)))
     for (const [key, value] of kept) {
@@ -168,6 +170,14 @@ export class MemoryState {
     return sorted.map(([key, value]) => `${JSON.stringify(key)}=${value?.toString('latin1') ?? ''}`).join('\n')
   }
 
+  #createViews(plain: StateAccess, mounted: readonly MountedCollection[]): StateViews {
+    const access = this.onAccess === undefined ? plain : observeAccess(plain, mounted, this.onAccess)
+    return {
+      state: createUntypedStateView(access, prefix, mounted),
+      collections: createCollectionViews(access, mounted)
+    }
+  }
+
   #indexesFor(types: CollectionTypes): IndexRows {
     if (this.#indexes?.types === types) return this.#indexes
     const spaces = nameMissingIndexes(listIndexDefinitions(types), 'index', {}, () => 0)
@@ -182,8 +192,25 @@ export class MemoryState {
   }
 }
 
-function createContextViews(access: StateAccess, mounted: readonly MountedCollection[]): StateViews {
-  return { state: createUntypedStateView(access, prefix, mounted), collections: createCollectionViews(access, mounted) }
+function observeAccess(
+  access: StateAccess,
+  mounted: readonly MountedCollection[],
+  onAccess: (name: string) => void
+): StateAccess {
+  const note = (key: ByteKey): ByteKey => {
+    const isIndexOf = ({ indexes }: MountedCollection): boolean => indexes.some(each => key.startsWith(each.prefix))
+    onAccess(key.startsWith(prefix) ? toDataName(key.slice(prefix.length)) : (mounted.find(isIndexOf)?.type.name ?? ''))
+    return key
+  }
+  return {
+    ...access,
+    read: key => access.read(note(key)),
+    write: (key, value) => access.write(note(key), value),
+    entries(range, reverse, limit) {
+      note(range.lower)
+      return access.entries(range, reverse, limit)
+    }
+  }
 }
 
 function createLayerAccess(

@@ -1,4 +1,5 @@
 import { CallError } from '@instar/formats'
+import { runAsVersion } from '@instar/sandbox/confinement'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import type { Contract, Method, ObjectContext } from '@instar/simulator-runtime'
 import {
@@ -124,7 +125,7 @@ export class ReferenceObject {
 
   static async create(definition: ClassUnderTest, version: number): Promise<ReferenceObject> {
     const state = await MemoryState.build(compileCollections(definition.collections), views =>
-      definition.initialize?.(views.state, views.collections)
+      runAsVersion(version, () => definition.initialize?.(views.state, views.collections))
     )
     return new ReferenceObject(definition, version, state)
   }
@@ -155,7 +156,8 @@ export class ReferenceObject {
     moment: TestRequestContext,
     browser?: TestBrowser
   ): Promise<CallResponse> {
-    return captureCallResponse(this.#call(method, args, moment, browser))
+    const call = () => captureCallResponse(this.#call(method, args, moment, browser))
+    return runAsVersion(this.#facade.version, call, method)
   }
 
   async #call(

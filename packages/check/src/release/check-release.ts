@@ -1,16 +1,12 @@
-import { mkdir, rm } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
-import { forkConfined } from '@instar/sandbox/confinement'
+import type { CheckResult } from '@instar/formats'
+import { runConfinedCheck, type ConfinedCheckInit } from '@instar/sandbox/confinement'
 import pLimit from 'p-limit'
 import { createScratchFolder } from '../check-upgrade.js'
 import { listReadablePaths, ownPackage, toModuleUrls, type CheckModuleUrls } from '../workers/worker-history-checker.js'
 import type { ReleaseTerms, ReleaseVerdict } from './release-checker.js'
-
-/** The number of histories in the check of a release. */
-export const releaseHistoryCount = 16
-/** A slow class gets fewer histories. That keeps its release quick, and leaves time to confirm and shrink a fault. */
-const searchMs = 4000
 
 /** The upgrade of one class from one version. */
 export interface ReleaseUnderCheck {
@@ -21,84 +17,65 @@ export interface ReleaseUnderCheck {
   readonly terms: ReleaseTerms
 }
 
-interface CheckReleaseInit {
-  /** After this many milliseconds, all processes are killed, and each verdict stays as it is. */
-  readonly timeMs: number
-  /** Receives the total number of finished histories. */
-  readonly onProgress?: (histories: number) => void
-  readonly signal?: AbortSignal
+interface CheckReleaseInit extends Pick<ConfinedCheckInit<ReleaseVerdict>, 'onRetry' | 'signal' | 'hangTimeoutMs'> {
+  /** Receives the total numbers of finished and of planned histories. An upgrade adds its plan when its check begins. */
+  readonly onProgress?: (histories: number, planned: number) => void
 }
 
 /** The first and only message to the process of a check. */
 export interface ReleaseWorkerInit {
   readonly modules: CheckModuleUrls
   readonly terms: ReleaseTerms
-  readonly histories: number
-  readonly searchMs: number
+  readonly brokenMethod: string | undefined
   readonly folder: string
 }
 
 /**
- * Runs the short check of a release, with one confined process for each upgrade. The upgrades share the time. Returns their verdicts in the
- * same order. Code that hangs or cannot be checked gets a verdict with an `obstacle`. If aborted, throws the abort reason.
+ * Runs the short check of a release, with one confined process for each upgrade. Returns their results in the same order. The work depends
+ * only on the code, so each machine gets the same results. If aborted, throws the abort reason.
  */
 export async function checkRelease(
   upgrades: readonly ReleaseUnderCheck[],
-  { timeMs, onProgress, signal }: CheckReleaseInit
-): Promise<ReleaseVerdict[]> {
-  const endMs = performance.now() + timeMs
+  { onProgress, ...init }: CheckReleaseInit = {}
+): Promise<Array<CheckResult<ReleaseVerdict>>> {
+  const reports: ReleaseVerdict[] = []
+  const sum = (field: 'histories' | 'planned'): number => reports.reduce((total, each) => total + each[field], 0)
   const limit = pLimit(availableParallelism())
-  const counts = upgrades.map(() => 0)
-  const folder = createScratchFolder()
-  try {
-    const verdicts = await limit.map(upgrades, (upgrade, i) =>
-      checkInProcess(upgrade, join(folder, String(i)), {
-        timeMs: (endMs - performance.now()) / Math.ceil((upgrades.length - i) / limit.concurrency),
-        onProgress(histories) {
-          counts[i] = histories
-          onProgress?.(counts.reduce((sum, each) => sum + each))
-        },
-        ...(signal && { signal })
-      })
-    )
-    signal?.throwIfAborted()
-    return verdicts
-  } finally {
-    await rm(folder, { recursive: true, force: true })
-  }
+  const results = upgrades.map((upgrade, i) =>
+    limit(checkInProcess, upgrade, {
+      ...init,
+      onReport(report) {
+        reports[i] = report
+        onProgress?.(sum('histories'), sum('planned'))
+      }
+    })
+  )
+  // Even after an abort, wait until each process has ended and its folder is deleted.
+  await Promise.allSettled(results)
+  return Promise.all(results)
 }
 
 async function checkInProcess(
   { terms, ...paths }: ReleaseUnderCheck,
-  folder: string,
-  { timeMs, onProgress, signal }: CheckReleaseInit
-): Promise<ReleaseVerdict> {
-  const outOfTime = { histories: 0, obstacle: 'the time ran out before the first history had ended' }
-  if (timeMs <= 0 || signal?.aborted === true) return outOfTime
-  const timeout = AbortSignal.timeout(Math.ceil(timeMs))
+  init: CheckReleaseInit & Pick<ConfinedCheckInit<ReleaseVerdict>, 'onReport'>
+): Promise<CheckResult<ReleaseVerdict>> {
   const modules = toModuleUrls(paths.modules, paths.specifications)
-  let verdict: ReleaseVerdict = { histories: 0 }
-  await mkdir(folder)
-  const worker = forkConfined({
-    module: join(ownPackage, 'dist/release/release-worker.js'),
-    package: ownPackage,
-    read: listReadablePaths(modules),
-    write: folder,
-    onMessage(message) {
-      verdict = message as ReleaseVerdict
-      onProgress?.(verdict.histories)
-    }
-  })
-  const kill = (): void => void worker.process.kill('SIGKILL')
-  for (const each of [timeout, signal]) each?.addEventListener('abort', kill, { once: true })
-  // Ignore a failed send. If the process has already exited, `ended` gives the reason.
-  worker.process.send(
-    { modules, terms, histories: releaseHistoryCount, searchMs, folder } satisfies ReleaseWorkerInit,
-    () => undefined
-  )
-  const how = await worker.ended
-  const { histories, fault, obstacle } = verdict
-  if ((fault ?? obstacle) !== undefined) return verdict
-  if (timeout.aborted) return histories === 0 ? outOfTime : verdict
-  return histories > 0 && worker.process.exitCode === 0 ? verdict : { ...verdict, obstacle: how }
+  const folder = createScratchFolder()
+  const run = (brokenMethod?: string) =>
+    runConfinedCheck<ReleaseVerdict>({
+      ...init,
+      module: join(ownPackage, 'dist/release/release-worker.js'),
+      package: ownPackage,
+      read: listReadablePaths(modules),
+      write: folder,
+      request: { modules, terms, brokenMethod, folder } satisfies ReleaseWorkerInit,
+      isFailure: report => report.fault !== undefined
+    })
+  try {
+    const first = await run()
+    // One broken method of the running release does not excuse the other methods. Each further one could delay a repair by a timeout.
+    return first.brokenMethod === undefined ? first : await run(first.brokenMethod)
+  } finally {
+    await rm(folder, { recursive: true, force: true })
+  }
 }

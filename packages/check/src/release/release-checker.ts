@@ -6,6 +6,7 @@
 // - Any other violation is only reported, and the next history begins. That includes a rounding error in the last bits of a number.
 
 import { join } from 'node:path'
+import { InapplicableCheckError } from '@instar/sandbox/confinement'
 import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 import { describeGaps, emptyTestCoverage, mergeCoverage } from '../coverage/gaps.js'
 import { createSampleCallSource } from '../history-checker.js'
@@ -23,6 +24,7 @@ import {
   contractOfVersion,
   prepareVersionsUnderTest,
   revisionOfVersion,
+  validateContractSequence,
   withoutSecondMember,
   type VersionsUnderTest
 } from '../versions.js'
@@ -55,6 +57,8 @@ export interface ReleaseFault extends CheckViolation {
 export interface ReleaseVerdict {
   /** The number of finished histories. */
   readonly histories: number
+  /** The number of histories that a pass needs. It depends on the size of the contract. */
+  readonly planned: number
   readonly fault?: ReleaseFault
   /** The shortest example of a changed result. */
   readonly change?: string
@@ -64,8 +68,10 @@ export interface ReleaseVerdict {
   readonly unreached?: readonly string[] | undefined
   /** A sentence about the new queries that miss the data from before the upgrade. */
   readonly missed?: string | undefined
-  /** Why the check could not run, or not to its end. A verdict with an obstacle has no fault. */
-  readonly obstacle?: string
+  /** The method that the check has left out, because the running release hangs or ends its process there. */
+  readonly brokenMethod?: string | undefined
+  /** The forbidden actions that the code has attempted. Each item completes the sentence "it tried to …". */
+  readonly attempts?: readonly string[]
 }
 
 type Definition = ClassDefinition | UpgradeDefinition
@@ -74,7 +80,7 @@ type Specifications = Parameters<typeof prepareVersionsUnderTest>[1]
 /**
  * Returns the versions that peers run, given the default exports of the running and the released bundle.
  *
- * @throws TypeError if they cannot be checked
+ * @throws InapplicableCheckError if the running release is a program, or TypeError if a specification fits neither version
  */
 export function prepareRelease(
   [running, released]: readonly [Definition, Definition],
@@ -82,6 +88,7 @@ export function prepareRelease(
   { sharesState, compatible }: ReleaseTerms
 ): VersionsUnderTest {
   const classOf = (definition: Definition) => (definition.instar === 'class' ? definition : definition.to)
+  if (classOf(running).program !== undefined) throw new InapplicableCheckError('the old version is a program')
   if (sharesState || released.instar === 'class') {
     const calls = specifications.filter(each => each?.instar === 'calls')
     return prepareVersionsUnderTest([classOf(running), classOf(released)], calls, true)
@@ -97,21 +104,24 @@ interface ReleaseCheckerInit {
   readonly load: () => Promise<VersionsUnderTest>
   readonly terms: ReleaseTerms
   readonly seed: number
-  readonly histories: number
-  /** After this many milliseconds, no further history begins. */
-  readonly searchMs: number
+  /** Default: one round of the generator. */
+  readonly histories?: number | undefined
+  /** A method that no history may call. */
+  readonly brokenMethod?: string | undefined
   /** The folder in which each history creates its state. */
   readonly folder: string
-  /** Receives the verdict after each history, and whenever a shorter history shows the fault. The last verdict is the result. */
+  /** Receives the verdict after each history, and whenever a shorter history shows the fault. */
   readonly onVerdict: (verdict: ReleaseVerdict) => void
 }
 
 /** The number of histories that test only the converters of a derived upgrade, in memory, before each history on a real database. */
 const inMemoryHistoriesPerHistory = 2
-const shrinkTimeoutMs = 2000
-/** A fault must recur this often, because a busy machine or chance can cause a single failure. */
+/** The shrinking of a fault may run this many steps. */
+const shrinkStepsMax = 1000
+/** A fault must recur this often, because chance in the author's code can cause a single failure. */
 const confirmationCount = 2
 
+const startAdvice = 'If the class needs configuration, give it an `exampleConfig`.'
 const crashKinds: readonly FlawKind[] = ['type', 'simulation']
 /** Only `readEntry` ends a history with the kind `identity` here, because a wrong result does not end it. */
 const stoppingKinds: readonly FlawKind[] = [...crashKinds, 'erasure', 'converter', 'transform', 'identity']
@@ -125,9 +135,9 @@ interface FoundFault {
 
 type JudgedRun = HistoryResult & ObservedRun
 
-/** Checks a release in this process. @throws TypeError if the versions cannot be checked */
-export async function runReleaseCheck(init: ReleaseCheckerInit): Promise<void> {
-  await new ReleaseChecker(init, await init.load(), await init.load()).run()
+/** Checks a release in this process. @throws InapplicableCheckError, or TypeError if the new version cannot be checked */
+export async function runReleaseCheck(init: ReleaseCheckerInit): Promise<ReleaseVerdict> {
+  return new ReleaseChecker(init, await init.load(), await init.load()).run()
 }
 
 function toFault(violation: CheckViolation, lines: HistoryResult['lines']): ReleaseFault {
@@ -140,7 +150,7 @@ class ReleaseChecker {
   readonly #reference: VersionsUnderTest
   readonly #source: HistoryGenerator
   readonly #running: RunningVersion
-  #verdict: ReleaseVerdict = { histories: 0 }
+  #verdict: ReleaseVerdict = { histories: 0, planned: 0 }
   #coverage = emptyTestCoverage
   #runs = 0
 
@@ -149,31 +159,52 @@ class ReleaseChecker {
     // Without a second member, a query that asks all members can be verified too.
     this.#lineage = withoutSecondMember(lineage)
     this.#reference = withoutSecondMember(reference)
-    this.#source = new HistoryGenerator(reference, {}, init.seed)
+    this.#source = new HistoryGenerator(reference, {}, init.seed, { isLenient: true, without: init.brokenMethod })
     this.#running = new RunningVersion(this.#reference, this.#source)
   }
 
-  async run(): Promise<void> {
-    if (this.#source.pools.some(({ commands, queries }) => commands.length + queries.length === 0))
-      throw new TypeError('the contract has no command or query')
-    const endMs = performance.now() + this.#init.searchMs
+  async run(): Promise<ReleaseVerdict> {
+    this.#assertApplicable()
+    const { histories: planned = await this.#source.countHistoriesPerRound(), brokenMethod } = this.#init
+    this.#update({ planned, brokenMethod })
     const inMemoryCount = this.#reference.derived.size === 0 ? 0 : inMemoryHistoriesPerHistory
-    for (let number = 0; number < this.#init.histories && performance.now() < endMs; number++) {
+    for (let number = 0; number < planned; number++) {
       for (let i = 0; i < inMemoryCount; i++) {
         const history = await this.#source.generateShortHistory(number * inMemoryCount + i)
-        if (await this.#reportFault(history, each => this.#judgeConverters(each))) return
+        if (await this.#reportFault(history, each => this.#judgeConverters(each))) return this.#verdict
       }
       const history = this.#withSwitches(await this.#source.generateTourOrShortHistory(number))
-      if (await this.#reportFault(history, each => this.#judge(each))) return
+      if (await this.#reportFault(history, each => this.#judge(each))) return this.#verdict
       const [missed] = describeGaps(this.#coverage.open.filter(each => each.kind === 'missesOldData'))
       this.#update({ histories: number + 1, unreached: this.#listUnreachedMethods(), missed })
+    }
+    return this.#verdict
+  }
+
+  #assertApplicable(): void {
+    // With `--from`, the author can declare that peers run another contract than the published one.
+    if (validateContractSequence(this.#lineage) !== undefined)
+      throw new InapplicableCheckError('the upgrade starts from another contract than the old version has')
+    for (const [i, { commands, queries }] of this.#source.pools.entries()) {
+      if (commands.length + queries.length > 0) continue
+      const hasOnlyFlows = Object.values(contractOfVersion(this.#lineage, i + 1).methods).every(
+        each => each.kind === 'flow'
+      )
+      if (i === 0 || hasOnlyFlows)
+        throw new InapplicableCheckError(
+          `the ${i === 0 ? 'old' : 'new'} version has no command or query that the check can call`
+        )
+      throw new TypeError(
+        'No generated arguments fit a method of the new version. Provide them with `arguments` in defineCalls.'
+      )
     }
   }
 
   #listUnreachedMethods(): string[] | undefined {
     const prefix = `v${revisionOfVersion(this.#lineage, 2)}.`
     const gaps = this.#coverage.open.filter(each => each.kind === 'neverSucceeded' && each.subject.startsWith(prefix))
-    return gaps.length === 0 ? undefined : gaps.map(each => each.subject.slice(prefix.length))
+    const methods = gaps.map(each => each.subject.slice(prefix.length)).filter(each => each !== this.#init.brokenMethod)
+    return methods.length === 0 ? undefined : methods
   }
 
   #update(change: Partial<ReleaseVerdict>): void {
@@ -194,7 +225,7 @@ class ReleaseChecker {
     return { ...history, start: 1, steps: history.start === 1 ? steps : [{ event: 'upgrade', by: 1 }, ...steps] }
   }
 
-  /** Runs a history, and returns whether it stops the release. Reports such a fault at once, because the time can end during the shrinking. */
+  /** Runs a history, and returns whether it stops the release. Reports such a fault at once, because the code can hang during the shrinking. */
   async #reportFault(
     history: TestHistory,
     judge: (each: TestHistory) => Promise<FoundFault | undefined>
@@ -211,9 +242,8 @@ class ReleaseChecker {
     if (lost && (await this.#running.losesAtRestart(found.history, lost.observed.call, await this.#init.load())))
       return false
     this.#update({ fault })
-    const endMs = performance.now() + shrinkTimeoutMs
     await shrinkHistory(found.history, {
-      isOver: () => performance.now() > endMs,
+      stepsMax: shrinkStepsMax,
       fails: async smaller => {
         const again = await judge(smaller)
         if (again?.fault.kind !== fault.kind || again.lost?.at !== lost?.at) return undefined
@@ -235,7 +265,7 @@ class ReleaseChecker {
   async #judge(history: TestHistory): Promise<FoundFault | undefined> {
     const run = await this.#run(history)
     const { flaw, lines, responses } = run
-    if (flaw?.kind === 'load') throw new TypeError(flaw.text)
+    if (flaw?.kind === 'load') throw new TypeError(`${flaw.text} ${startAdvice}`)
     const wrong = responses.filter(each => isWrongResult(each.violation))
     const probes = [
       ...run.ran.probes,
@@ -281,6 +311,9 @@ class ReleaseChecker {
     const { drops, losesInRollback, compatible, sharesState } = this.#init.terms
     const isPredicted = run.steps.every(step => this.#isPredicted(step))
     const control = await this.#run(toControlHistory(run.ran))
+    // Both runs must have the same calls. But a call may need the network only in the new class, and so fail only in the control run.
+    const shared = run.steps.filter(step => isLifecycleEvent(step) || !control.refusedCalls?.includes(step.call))
+    if (shared.length < run.steps.length) return this.#findLostData(await this.#run({ ...run.ran, steps: shared }))
     // The oracle knows what the rollback of a derived upgrade loses. A handwritten reverse transform declares that only in words.
     const derived = this.#lineage.derived.get(2)
     const isHandwritten = derived === undefined || derived.derivation.hasOwnTransform === true

@@ -12,8 +12,8 @@ import { isErrorResponse, ReferenceObject, type CallResponse } from '../referenc
 import { classOfRevision, collectionsOfVersion, type VersionsUnderTest } from '../versions.js'
 import { withoutDroppedData } from './dropped-data.js'
 
-/** The number of histories in which the check searches for the crashes of the running class. Each takes a few milliseconds. */
-const surveyedHistoryCount = 80
+/** The rounds of histories in which the check searches for the crashes of the running class. A history takes a few milliseconds. */
+const surveyedRoundCount = 5
 
 /** A call that has failed with an error or a result that the contract does not allow. */
 interface Crash {
@@ -153,7 +153,8 @@ export class RunningVersion {
 
   async #surveyCrashes(): Promise<readonly Crash[]> {
     const crashes: Crash[] = []
-    for (let number = 0; number < surveyedHistoryCount; number++) {
+    const count = surveyedRoundCount * (await this.#source.countHistoriesPerRound())
+    for (let number = 0; number < count; number++) {
       const history = await this.#source.generateShortHistory(number)
       const object = await ReferenceObject.create(classOfRevision(this.#lineage, 1), 1)
       const chooser = new CallChooser(this.#source.pools, history, () => object)

@@ -1,20 +1,18 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { formatCount } from '@instar/formats'
-import { forkConfined } from '@instar/sandbox/confinement'
+import { formatCount, type CheckResult } from '@instar/formats'
+import { runConfinedCheck, type ConfinedCheckInit } from '@instar/sandbox/confinement'
 import { createScratchFolder } from '../check-upgrade.js'
 import { listReadablePaths, ownPackage, toModuleUrls, type CheckModuleUrls } from '../workers/worker-history-checker.js'
 import type { TopicCheckOptions, TopicsVerdict } from './topic-checker.js'
 
 /** The input of {@link checkTopics}. */
-export interface CheckTopicsInit extends TopicCheckOptions {
+export interface CheckTopicsInit
+  extends TopicCheckOptions, Pick<ConfinedCheckInit<TopicsVerdict>, 'onRetry' | 'signal'> {
   /** The paths of the built modules of consecutive versions. */
   readonly versions: readonly string[]
   /** The paths of built specifications. Only `arguments` of `defineCalls` is used. */
   readonly specifications: readonly string[]
-  /** After this many milliseconds, the check ends with an `obstacle`. */
-  readonly timeMs: number
-  readonly signal?: AbortSignal | undefined
 }
 
 /** The first and only message to the process of a check. */
@@ -26,30 +24,25 @@ export interface TopicWorkerInit extends TopicCheckOptions {
  * Tests the codecs and converters of a program's topics with generated messages, in a confined process. It starts no program. If aborted,
  * throws the abort reason.
  */
-export async function checkTopics(init: CheckTopicsInit): Promise<TopicsVerdict> {
-  const { versions, specifications, timeMs, signal, ...options } = init
+export async function checkTopics(init: CheckTopicsInit): Promise<CheckResult<TopicsVerdict>> {
+  const { versions, specifications, onRetry, signal, ...options } = init
   const modules = toModuleUrls(versions, specifications)
-  let verdict: TopicsVerdict | undefined
   // The generators of messages import LevelDB with the rest of the checker, and only a process with a folder may load it.
   const folder = createScratchFolder()
-  const worker = forkConfined({
-    module: join(ownPackage, 'dist/topics/topic-worker.js'),
-    package: ownPackage,
-    read: listReadablePaths(modules),
-    write: folder,
-    onMessage: message => (verdict = message as TopicsVerdict)
-  })
-  const timeout = AbortSignal.timeout(Math.ceil(timeMs))
-  const kill = (): void => void worker.process.kill('SIGKILL')
-  for (const each of [timeout, signal]) each?.addEventListener('abort', kill, { once: true })
-  // Ignore a failed send. If the process has already exited, `ended` gives the reason.
-  worker.process.send({ modules, ...options } satisfies TopicWorkerInit, () => undefined)
-  const how = await worker.ended
-  await rm(folder, { recursive: true, force: true })
-  signal?.throwIfAborted()
-  return (
-    verdict ?? { topics: [], obstacle: timeout.aborted ? 'the time ran out, perhaps in a converter or a codec' : how }
-  )
+  try {
+    return await runConfinedCheck<TopicsVerdict>({
+      module: join(ownPackage, 'dist/topics/topic-worker.js'),
+      package: ownPackage,
+      read: listReadablePaths(modules),
+      write: folder,
+      request: { modules, ...options } satisfies TopicWorkerInit,
+      isFailure: report => report.fault !== undefined,
+      onRetry,
+      signal
+    })
+  } finally {
+    await rm(folder, { recursive: true, force: true })
+  }
 }
 
 /** Returns one sentence for each topic that the check has tried. @param versions the numbers by which the reader knows the modules */

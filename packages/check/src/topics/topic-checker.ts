@@ -1,11 +1,12 @@
 // Sends generated messages through the code that a peer runs for them: the sender's codec, the upgrade's converter, and the receiver's
 // codec and validator. The rules are:
 //
-// - A codec keeps each valid message.
+// - The new codec keeps each valid message. A fault of the old codec must not block its repair.
 // - The new version reads every old message, unless a hand-written method refuses it. No later version could read it instead.
 // - The old version may refuse a new message, but no converter fails.
 
 import { messageOf } from '@instar/formats'
+import { noteProgress } from '@instar/sandbox/confinement'
 import type { ClassDefinition, Contract, UpgradeDefinition } from '@instar/simulator-runtime'
 import { createSeededRandom } from '@instar/simulator-runtime/internal'
 import { findPathOfLostValue, formatFirstIssue } from '@instar/simulator-runtime/shapes'
@@ -41,8 +42,8 @@ export interface TopicsVerdict {
   readonly topics: readonly CheckedTopic[]
   /** The first broken rule. */
   readonly fault?: { readonly text: string; readonly remedy: string }
-  /** Why the check could not run. */
-  readonly obstacle?: string
+  /** The topics for which no message of the old version can be generated. */
+  readonly unreached?: readonly string[]
 }
 
 interface CheckedTopic extends Record<Direction, Deliveries> {
@@ -62,8 +63,7 @@ type Direction = 'up' | 'down'
 type Definition = ClassDefinition | UpgradeDefinition
 
 interface Side {
-  /** The word `old` or `new`. */
-  readonly label: string
+  readonly label: 'old' | 'new'
   readonly topic: TopicMethod
   readonly messages: readonly unknown[]
 }
@@ -77,38 +77,50 @@ class TopicFault extends Error {
   }
 }
 
-/** Checks each topic that two consecutive versions share. @throws TypeError if the messages of a topic cannot be generated */
+/** Checks each topic that two consecutive versions share. @throws TypeError if the new messages of a topic cannot be generated */
 export async function runTopicCheck(
   versions: readonly Definition[],
   specifications: ReadonlyArray<{ readonly instar: string } | undefined>,
   options: TopicCheckOptions
 ): Promise<TopicsVerdict> {
   const calls = specifications.filter((each): each is CallsSpecification => each?.instar === 'calls')
-  const topics: CheckedTopic[] = []
+  const [topics, unreached]: [CheckedTopic[], string[]] = [[], []]
   try {
     for (let index = 1; index < versions.length; index++) {
       const [old, next] = versions.slice(index - 1, index + 1) as [Definition, Definition]
-      for (const [, { topic }] of listTopics(contractOfDefinition(next)))
-        if (findTopic(contractOfDefinition(old), topic) !== undefined)
-          topics.push({ topic, index, ...(await checkTopic(topic, old, next, calls, options)) })
+      for (const [, { topic }] of listTopics(contractOfDefinition(next))) {
+        if (findTopic(contractOfDefinition(old), topic) === undefined) continue
+        const deliveries = await checkTopic(topic, old, next, calls, { ...options, index })
+        if (deliveries === undefined) unreached.push(topic)
+        else topics.push({ topic, index, ...deliveries })
+      }
     }
-    return { topics }
+    return { topics, ...(unreached.length > 0 && { unreached }) }
   } catch (thrown) {
     if (!(thrown instanceof TopicFault)) throw thrown
     return { topics, fault: { text: thrown.message, remedy: thrown.remedy } }
   }
 }
 
+/** The options for one upgrade. `index` is the position of the newer module, and so the number of the older version. */
+type UpgradeOptions = TopicCheckOptions & { readonly index: number }
+
+/** Returns undefined if the old version has no message to compare with. */
 async function checkTopic(
   topic: string,
   oldDefinition: Definition,
   definition: Definition,
   calls: readonly CallsSpecification[],
-  options: TopicCheckOptions
-): Promise<Record<Direction, Deliveries>> {
+  options: UpgradeOptions
+): Promise<Record<Direction, Deliveries> | undefined> {
   const [from, to] = [contractOfDefinition(oldDefinition), contractOfDefinition(definition)]
   const old = await prepareSide('old', from, topic, calls, options)
+  if (old.messages.length === 0) return undefined
   const next = await prepareSide('new', to, topic, calls, options)
+  if (next.messages.length === 0)
+    throw new TypeError(
+      `No generated message fits the topic ${topic}. Provide some with defineCalls: arguments: { ${findTopic(to, topic)?.[0]}: fc => fc.tuple(…) }.`
+    )
   const isUpgrade = definition.instar === 'upgrade' && definition.past !== undefined && options.keepsContract !== true
   if (!isUpgrade) {
     // A new node reads the old bytes as they are. Only the comparison of the validators can tell whether it has become stricter on purpose.
@@ -121,14 +133,16 @@ async function checkTopic(
   return { up, down: await deliver(next, old, createMessageConverter(definition, 'down')) }
 }
 
-/** Generates the messages of one version, and checks that its codec keeps them. */
+/** Generates the messages of one version, and checks that a new codec keeps them. */
 async function prepareSide(
-  label: string,
+  label: Side['label'],
   contract: Contract,
   topicName: string,
   calls: readonly CallsSpecification[],
-  { seed, messages: count }: TopicCheckOptions
+  { seed, messages: count, index }: UpgradeOptions
 ): Promise<Side> {
+  const noteStep = (): void => noteProgress(label === 'old' ? index : index + 1, topicName)
+  noteStep()
   const [name, topic] = findTopic(contract, topicName) as [string, TopicMethod]
   const alone = (each: Contract): Contract => ({ ...contract, methods: { [name]: each.methods[name] ?? topic } })
   const given = calls.findLast(
@@ -137,16 +151,20 @@ async function prepareSide(
   // Generate from the validator of the message, because only that one can describe its values.
   const arbitrary =
     (given?.arguments as ArgumentsByMethod | undefined)?.[name]?.(fc) ??
-    createArgumentGenerators({ ...contract, methods: { [name]: { ...topic, input: topic.message as never } } }, {})
+    createArgumentGenerators(
+      { ...contract, methods: { [name]: { ...topic, input: topic.message as never } } },
+      {},
+      true
+    )
       .get(name)
       ?.map(message => [message])
-  const accepts = (args: readonly unknown[]): boolean => acceptsArguments(topic, args)
-  const plain = sampleArbitrary(arbitrary as fc.Arbitrary<readonly unknown[]>, count, seed).filter(accepts)
-  if (plain.length === 0)
-    throw new TypeError(
-      `No generated message fits the topic ${topicName}. Provide some with defineCalls: arguments: { ${name}: fc => fc.tuple(…) }.`
-    )
-  for (const [message] of plain) {
+  const accepts = (args: readonly unknown[]): boolean => {
+    noteStep()
+    return acceptsArguments(topic, args)
+  }
+  const plain = arbitrary ? sampleArbitrary<readonly unknown[]>(arbitrary, count, seed).filter(accepts) : []
+  for (const [message] of label === 'new' ? plain : []) {
+    noteStep()
     const loss = await findCodecLoss(topic, message)
     if (loss !== undefined)
       throw new TopicFault(
@@ -161,8 +179,11 @@ async function prepareSide(
   )
   const messages = []
   // Skip an edge case that the sender's codec cannot carry, such as half a surrogate pair. It never reaches a receiver in that form.
-  for (const [message] of new Map(mutated.map(args => [formatValueInFull(args), args])).values())
+  for (const [message] of new Map(mutated.map(args => [formatValueInFull(args), args])).values()) {
+    noteStep()
     if ((await findCodecLoss(topic, message)) === undefined) messages.push(message)
+  }
+  noteProgress()
   return { label, topic, messages }
 }
 
@@ -187,6 +208,7 @@ async function deliver(
   const { topic, codec } = sender.topic
   const refused: string[] = []
   for (const message of sender.messages) {
+    noteProgress()
     const shown = formatValueShort(message)
     const result = await convert(topic, codec.encode(message))
     const reason = 'code' in result ? result.reason : await findReadingError(receiver.topic, result.encoded)

@@ -1,11 +1,12 @@
-import { mkdir } from 'node:fs/promises'
+import { mkdir, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { InstarError } from '@instar/formats'
-import { forkConfined, listModuleLookupPaths } from '@instar/sandbox/confinement'
+import { describeUnexpectedEnd, forkSupervised, listModuleLookupPaths } from '@instar/sandbox/confinement'
 import { resolveRealPath } from '@instar/simulator-runtime/internal'
 import {
   formatGeneratedTestId,
+  type CheckSummary,
   type GeneratedTest,
   type GeneratedTestResult,
   type HistoryChecker
@@ -16,11 +17,6 @@ import type { CheckFailure } from '../report.js'
 export const ownPackage = fileURLToPath(new URL('../..', import.meta.url))
 /** Always start the worker from the built file. Node cannot run the TypeScript sources, because their imports name `.js` files. */
 const workerModule = fileURLToPath(new URL('../../dist/workers/worker.js', import.meta.url))
-/**
- * A worker that spends longer than this on one generated test is treated as hung. A test usually takes 0.1 seconds to run and up to 30 to
- * shrink.
- */
-const testTimeoutMs = 60_000
 
 /** Returns the URLs of the modules' real paths, because the restricted process cannot follow symbolic links. */
 export function toModuleUrls(
@@ -38,38 +34,28 @@ export function listReadablePaths({ versions, specifications }: CheckModuleUrls)
   return [...folders].flatMap(folder => [folder, ...listModuleLookupPaths(folder)])
 }
 
+/**
+ * Runs generated tests in a confined process. If that process hangs or ends, a new one retries the request once. After that, the request
+ * throws InstarError `HostFailed`.
+ */
 export class WorkerHistoryChecker implements HistoryChecker {
-  specified!: SpecificationSummary
-  readonly #worker: ReturnType<typeof forkConfined>
+  summary!: CheckSummary
+  readonly #init: CheckWorkerInit
+  readonly #attempts = new Set<string>()
+  #worker: ReturnType<typeof forkSupervised> | undefined
   /** Resolves with the worker's reply to the last message. Callers must wait for it before they send the next request. */
-  #pendingReply = Promise.withResolvers<unknown>()
+  #pendingReply: PromiseWithResolvers<unknown> | undefined
   #isClosed = false
-  #attempts: readonly string[] = []
 
-  private constructor(data: CheckWorkerInit) {
-    this.#worker = forkConfined({
-      module: workerModule,
-      package: ownPackage,
-      read: listReadablePaths(data.modules),
-      write: data.folder,
-      onMessage: message => this.#onMessage(message as CheckWorkerMessage)
-    })
-    void this.#worker.ended.then(how => this.#fail(`The code under check cannot be run: ${how}.`))
-    this.#worker.process.send(data)
+  private constructor(init: CheckWorkerInit) {
+    this.#init = init
   }
 
-  /**
-   * Starts a restricted process that checks modules. If their code ends the process or hangs, the checker's methods throw InstarError
-   * `HostFailed`.
-   *
-   * @throws TypeError if the modules cannot be checked
-   */
-  static async start(data: CheckWorkerInit): Promise<WorkerHistoryChecker> {
-    // Create the folder first, because Node grants access only to an existing folder.
-    await mkdir(data.folder, { recursive: true })
-    const examiner = new WorkerHistoryChecker(data)
+  /** Starts a restricted process that checks modules. @throws TypeError if the modules cannot be checked */
+  static async start(init: CheckWorkerInit): Promise<WorkerHistoryChecker> {
+    const examiner = new WorkerHistoryChecker(init)
     try {
-      examiner.specified = (await examiner.#pendingReply.promise) as SpecificationSummary
+      await examiner.#request()
       return examiner
     } catch (error) {
       await examiner.close()
@@ -78,49 +64,88 @@ export class WorkerHistoryChecker implements HistoryChecker {
   }
 
   async examine(unit: GeneratedTest): Promise<GeneratedTestResult> {
-    return (await this.#request('examine', unit)) as GeneratedTestResult
+    return (await this.#request({ what: 'examine', unit })) as GeneratedTestResult
   }
 
   async explain(unit: GeneratedTest): Promise<CheckFailure | undefined> {
-    return (await this.#request('explain', unit)) as CheckFailure | undefined
+    return (await this.#request({ what: 'explain', unit })) as CheckFailure | undefined
   }
 
   attempts(): readonly string[] {
-    return this.#attempts
+    return [...this.#attempts]
   }
 
   async close(): Promise<void> {
     this.#isClosed = true
-    // Kill the process without closing its databases, because they are deleted anyway.
-    this.#worker.process.kill('SIGKILL')
-    await this.#worker.ended
+    await this.#kill()
   }
 
-  async #request(what: 'examine' | 'explain', unit: GeneratedTest): Promise<unknown> {
+  /** Starts the process if necessary, and sends a request if there is one. */
+  async #request(request?: CheckWorkerRequest, isRetry = false): Promise<unknown> {
+    try {
+      if (this.#worker === undefined) await this.#fork()
+      return request && (await this.#send(request))
+    } catch (error) {
+      if (!(error instanceof WorkerEndedError)) throw error
+      await this.#kill()
+      if (!isRetry) return this.#request(request, true)
+      const place = request === undefined ? '' : ` in history ${this.#init.seed}:${formatGeneratedTestId(request.unit)}`
+      throw new InstarError('HostFailed', `The check has no verdict${place}, because ${error.message}`)
+    }
+  }
+
+  async #fork(): Promise<void> {
+    const { modules, folder } = this.#init
+    // An earlier process may have left its states behind. Node grants access only to an existing folder.
+    await rm(folder, { recursive: true, force: true })
+    await mkdir(folder, { recursive: true })
     if (this.#isClosed) throw new Error('The check was stopped.')
-    this.#pendingReply = Promise.withResolvers()
-    const timer = setTimeout(() => {
-      this.#fail(
-        `The code under check did not finish history ${formatGeneratedTestId(unit)} within ${testTimeoutMs} ms. If a method cannot handle large numbers, limit them in its validator, or with assume in defineCalls.`
-      )
-      this.#worker.process.kill('SIGKILL')
-    }, testTimeoutMs)
-    this.#worker.process.send({ what, unit } satisfies CheckWorkerRequest)
-    return this.#pendingReply.promise.finally(() => clearTimeout(timer))
+    this.#worker = forkSupervised({
+      module: workerModule,
+      package: ownPackage,
+      read: listReadablePaths(modules),
+      write: folder,
+      isIdle: () => this.#pendingReply === undefined,
+      onMessage: message => this.#onMessage(message as CheckWorkerMessage)
+    })
+    void this.#worker.ended.then(end => {
+      const { cause, remedy } = describeUnexpectedEnd(end)
+      this.#fail(`${cause}. ${remedy}`)
+    })
+    this.summary = (await this.#send(this.#init)) as CheckSummary
+  }
+
+  async #kill(): Promise<void> {
+    // Kill the process without closing its databases, because they are deleted anyway.
+    this.#worker?.process.kill('SIGKILL')
+    await this.#worker?.ended
+    this.#worker = undefined
+  }
+
+  async #send(message: CheckWorkerInit | CheckWorkerRequest): Promise<unknown> {
+    const { promise } = (this.#pendingReply = Promise.withResolvers())
+    this.#worker?.process.send(message, error => {
+      // The process may have ended while it was idle. If it is ending now, `ended` gives the better reason first.
+      if (error !== null) void this.#worker?.ended.then(() => this.#fail('its process ended between two histories.'))
+    })
+    return promise.finally(() => (this.#pendingReply = undefined))
   }
 
   #onMessage({ reply, attempts }: CheckWorkerMessage): void {
-    this.#attempts = attempts
-    if ('error' in reply) this.#pendingReply.reject(new Error(reply.error))
-    else if ('unusable' in reply) this.#pendingReply.reject(new TypeError(reply.unusable))
-    else if ('uncaught' in reply) this.#fail(`The code under check threw outside of a call: ${reply.uncaught}.`)
-    else this.#pendingReply.resolve(reply.answer)
+    for (const each of attempts) this.#attempts.add(each)
+    if ('error' in reply) this.#pendingReply?.reject(new Error(reply.error))
+    else if ('unusable' in reply) this.#pendingReply?.reject(new TypeError(reply.unusable))
+    else if ('uncaught' in reply) this.#fail(`the code threw outside of a call: ${reply.uncaught}.`)
+    else this.#pendingReply?.resolve(reply.answer)
   }
 
-  #fail(message: string): void {
-    this.#pendingReply.reject(new InstarError('HostFailed', message))
+  #fail(cause: string): void {
+    this.#pendingReply?.reject(new WorkerEndedError(cause))
   }
 }
+
+/** The process of a worker has hung or ended. The message follows the word "because". */
+class WorkerEndedError extends Error {}
 
 export interface CheckModuleUrls {
   readonly versions: readonly string[]
@@ -135,18 +160,11 @@ export interface CheckWorkerInit {
   readonly folder: string
 }
 
-/** Which versions lack a specification, and whether the specifications define a network. */
-export interface SpecificationSummary {
-  /** The versions that need a specification and have none. */
-  readonly unspecified: readonly number[]
-  readonly hasNetwork: boolean
-}
-
 export type CheckWorkerRequest = { readonly what: 'examine' | 'explain'; readonly unit: GeneratedTest }
 
 /** A worker's reply. The worker first replies to its {@link CheckWorkerInit}, and then to one request at a time. */
 export type CheckWorkerReply =
-  | { readonly answer: SpecificationSummary | GeneratedTestResult | CheckFailure | undefined }
+  | { readonly answer: CheckSummary | GeneratedTestResult | CheckFailure | undefined }
   /** The modules cannot be checked. The value is an error message for the author. */
   | { readonly unusable: string }
   /** The worker is exiting, because the checked code threw this error outside of any call. */

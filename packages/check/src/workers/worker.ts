@@ -1,6 +1,12 @@
 import { once } from 'node:events'
 import { messageOf } from '@instar/formats'
-import { describeFailureOfConfinedCode, lockDown } from '@instar/sandbox/confinement'
+import {
+  describeFailureOfConfinedCode,
+  enableProgressRecord,
+  isCausedByRefusal,
+  lockDown,
+  noteProgress
+} from '@instar/sandbox/confinement'
 import { isUnawaitedCallError } from '@instar/simulator-runtime/internal'
 import { InProcessHistoryChecker, type HistoryChecker } from '../history-checker.js'
 import { OpeningCallsError } from '../history/opening-calls.js'
@@ -19,6 +25,7 @@ import type {
  * process.
  */
 const attempts = lockDown()
+enableProgressRecord()
 
 function send(reply: CheckWorkerReply, then = (): void => undefined): void {
   process.send?.({ reply, attempts } satisfies CheckWorkerMessage, then)
@@ -40,6 +47,7 @@ async function loadVersions(
 }
 
 async function handleRequest(examiner: HistoryChecker, { what, unit }: CheckWorkerRequest): Promise<CheckWorkerReply> {
+  noteProgress()
   try {
     return { answer: await examiner[what](unit) }
   } catch (error) {
@@ -50,7 +58,9 @@ async function handleRequest(examiner: HistoryChecker, { what, unit }: CheckWork
 
 // The parent process has ended. Exit, because timers of the modules could keep this process alive.
 process.once('disconnect', () => process.exit())
-process.once('uncaughtException', thrown => {
+process.on('uncaughtException', thrown => {
+  // A refused connection fails only its own call, even if the author's code does not await that call.
+  if (isCausedByRefusal(thrown)) return
   send({ uncaught: describeFailureOfConfinedCode(thrown, attempts) }, () => process.exit(1))
 })
 // Ignore the failure of a call to another peer that the author's code has not awaited. A real host ignores it too.
@@ -68,7 +78,7 @@ try {
     'message',
     (request: CheckWorkerRequest) => void handleRequest(examiner, request).then(reply => send(reply))
   )
-  send({ answer: { unspecified: lineage.unspecified, hasNetwork: lineage.network !== undefined } })
+  send({ answer: await examiner.summarise() })
 } catch (error) {
   send({ unusable: describeFailureOfConfinedCode(error, attempts) })
 }

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { defineNetwork, describeReport } from '../../src/index.js'
 import { judgeRelease } from '../release/verdict.js'
-import { checkWithoutTimeLimit } from '../time-limits.js'
+import { checkWithFixedSeed } from '../fixed-seed.js'
 import { correctReleases, handMadeIndex } from './releases.js'
 
 describe('with collections, the check', () => {
@@ -13,7 +13,7 @@ describe('with collections, the check', () => {
     'an adopted sublevel whose hand-made index is still written',
     'twins'
   ])('reaches each method and the upgrade of %s', async name => {
-    const report = await checkWithoutTimeLimit({ ...correctReleases[name]!, budget: { histories: 1 } })
+    const report = await checkWithFixedSeed({ ...correctReleases[name]!, budget: { histories: 1 } })
     expect(report.passed, describeReport(report)).toBe(true)
     expect(report.gaps.filter(each => each.kind === 'neverSucceeded' || each.kind === 'neverUpgraded')).toEqual([])
   })
@@ -32,7 +32,7 @@ describe('with collections, the check', () => {
           at(versions[0].contract)['save']!(pick([1, 2]), { title: '', owner: 'ada', at: new Date(0) })
       }
     })
-    const report = await checkWithoutTimeLimit({ versions, specifications: [network], budget: { histories: 8 } })
+    const report = await checkWithFixedSeed({ versions, specifications: [network], budget: { histories: 8 } })
     expect(report.passed, describeReport(report)).toBe(true)
   })
 

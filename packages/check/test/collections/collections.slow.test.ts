@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { describeReport } from '../../src/index.js'
 import { judgeRelease, replayRelease } from '../release/verdict.js'
 import type { WrittenHistory } from '../replay/written-history.js'
-import { checkWithoutTimeLimit } from '../time-limits.js'
+import { checkWithFixedSeed } from '../fixed-seed.js'
 import { correctReleases, handMadeIndex } from './releases.js'
 
 describe('with collections, the check', () => {
@@ -10,13 +10,13 @@ describe('with collections, the check', () => {
   it.each(['a patch that adds a unique index', 'a changed key', 'a dropped collection', 'twins with a specification'])(
     'passes one history of %s',
     async name => {
-      const report = await checkWithoutTimeLimit({ ...correctReleases[name]!, path: '1' })
+      const report = await checkWithFixedSeed({ ...correctReleases[name]!, path: '1' })
       expect(report.passed, describeReport(report)).toBe(true)
     }
   )
 
   it('reports no erasure for a field that `up` shortens on purpose', async () => {
-    const report = await checkWithoutTimeLimit({
+    const report = await checkWithFixedSeed({
       ...correctReleases['a declared loss of a field']!,
       seed: 77,
       path: '7'
@@ -40,7 +40,7 @@ describe('with collections, the check', () => {
     const message = /miss the records from before the upgrade: ofOwner reads 'byOwner'/
     const [running, released] = handMadeIndex.added.versions
     expect((await judgeRelease(running, released, {}, [], { histories: 1 })).missed).toMatch(message)
-    expect(describeReport(await checkWithoutTimeLimit({ ...handMadeIndex.added, budget: { histories: 1 } }))).toMatch(
+    expect(describeReport(await checkWithFixedSeed({ ...handMadeIndex.added, budget: { histories: 1 } }))).toMatch(
       message
     )
   })

@@ -1,11 +1,11 @@
 import { defineContract } from '@instar/simulator-runtime'
 import { describe, expect, it } from 'vitest'
 import { assertPassed, defineCalls, describeReport, type CheckUpgradeInit } from '../../src/index.js'
-import { checkWithoutTimeLimit } from '../time-limits.js'
+import { checkWithFixedSeed } from '../fixed-seed.js'
 import { correctLogins, listing, loginWith, patchVault, Vault, vault } from './logins.js'
 
 const check = (patch: typeof Vault, init: Partial<CheckUpgradeInit>) =>
-  checkWithoutTimeLimit({ ...patchVault(patch), budget: { histories: 1 }, ...init })
+  checkWithFixedSeed({ ...patchVault(patch), budget: { histories: 1 }, ...init })
 
 describe('opening calls', () => {
   it('are suggested by a check that does not get past a login', async () => {
@@ -29,7 +29,7 @@ describe('opening calls', () => {
 
   it('let every method succeed after a login that sets a cookie and redirects', async () => {
     const checked = correctLogins['a login that redirects in a twin']!
-    const report = await checkWithoutTimeLimit({ ...checked, budget: { histories: 1 } })
+    const report = await checkWithFixedSeed({ ...checked, budget: { histories: 1 } })
     assertPassed(report)
     expect(report.gaps.filter(({ kind }) => kind === 'neverSucceeded')).toEqual([])
   })

@@ -11,7 +11,7 @@ import {
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import { judgeRelease } from '../release/verdict.js'
-import { checkWithoutTimeLimit } from '../time-limits.js'
+import { checkWithFixedSeed } from '../fixed-seed.js'
 
 const name = z.enum(['ada', 'ben'])
 const methods = { join: command(z.tuple([name]), z.void()), has: query(z.tuple([name]), z.boolean()) }
@@ -59,7 +59,7 @@ describe('the `map` of a twin', () => {
   it('stops the release and fails the check if it ignores a sublevel or a prefix', async () => {
     const text = "the `map` of version 2 ignores the stored data 'fees', 'mail'"
     expect((await judgeRelease(club, twin(onlyMembers))).fault).toMatchObject({ text })
-    const { failure } = await checkWithoutTimeLimit({ versions: [club, twin(onlyMembers)], budget: { histories: 8 } })
+    const { failure } = await checkWithFixedSeed({ versions: [club, twin(onlyMembers)], budget: { histories: 8 } })
     expect(failure).toMatchObject({ text })
   })
 
@@ -70,11 +70,12 @@ describe('the `map` of a twin', () => {
   it('may ignore only the data that `drops` names', async () => {
     expect((await judgeRelease(club, twin(onlyMembers, ['fees']))).fault?.remedy).toContain("drops: ['mail']")
     expect(await judgeRelease(club, twin(onlyMembers, ['fees', 'mail']), {}, [], { histories: 2 })).toEqual({
+      planned: 2,
       histories: 2
     })
   })
 
   it('may merge entries into others', async () => {
-    expect(await judgeRelease(club, twin(merged), {}, [], { histories: 2 })).toEqual({ histories: 2 })
+    expect(await judgeRelease(club, twin(merged), {}, [], { histories: 2 })).toEqual({ histories: 2, planned: 2 })
   })
 })

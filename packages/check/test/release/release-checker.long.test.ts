@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../../test/property-budget.js'
-import { releaseHistoryCount } from '../../src/release/check-release.js'
+import { roundHistoriesMin } from '../../src/history/slices.js'
 import {
   changingReleases,
   createCentsRelease,
@@ -10,7 +10,7 @@ import {
 } from './releases.js'
 import { judgeRelease } from './verdict.js'
 
-const histories = propertyRuns(4, releaseHistoryCount)
+const histories = propertyRuns(4, roundHistoriesMin)
 
 describe('in its generated histories, the check of a release', () => {
   it.for(stoppedReleases)('stops at %s for %s', async ([text, , running, released, terms]) => {
@@ -22,6 +22,7 @@ describe('in its generated histories, the check of a release', () => {
   it.for(changingReleases)('only shows %s', async ([, running, released, terms]) => {
     expect(await judgeRelease(running, released, terms, [], { histories })).toEqual({
       histories,
+      planned: histories,
       change: expect.stringMatching(/^(get|put|build)\(.* returns .* instead of /) as string
     })
   })

@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest'
 import type { WrittenHistory } from '../replay/written-history.js'
-import { stopClock } from '../time-limits.js'
 import { changingReleases, createCentsRelease, notes, passingReleases, refusesB, stoppedReleases } from './releases.js'
 import { judgeRelease, replayRelease } from './verdict.js'
 
@@ -55,7 +54,6 @@ describe('in one history, the check of a release', () => {
 
 describe('the check of a release', () => {
   it('finds lost data in its first history, and shrinks that history', async () => {
-    stopClock()
     const { fault } = await judgeRelease(notes(), notes({ sublevel: 'moved' }), {}, [], { histories: 1, shrinks: true })
     expect(fault?.steps).toEqual([
       expect.stringMatching(/^v1\.put/),
@@ -66,6 +64,10 @@ describe('the check of a release', () => {
 
   it('names a method that has never succeeded', async () => {
     const locked = notes({ write: note => refusesB(note, 'b') })
-    expect(await judgeRelease(locked, locked, {}, [], { histories: 2 })).toEqual({ histories: 2, unreached: ['put'] })
+    expect(await judgeRelease(locked, locked, {}, [], { histories: 2 })).toEqual({
+      histories: 2,
+      planned: 2,
+      unreached: ['put']
+    })
   })
 })

@@ -3,7 +3,6 @@ import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runti
 import { vi } from 'vitest'
 import { createScratchFolder } from '../../src/check-upgrade.js'
 import { HistoryGenerator } from '../../src/history/generate.js'
-import { releaseHistoryCount } from '../../src/release/check-release.js'
 import {
   prepareRelease,
   runReleaseCheck,
@@ -19,14 +18,14 @@ export type Loadable = Definition | (() => Definition)
 
 /**
  * Checks a release in this process, with the terms that `instar release` would choose unless `given` overrides them. Unless `shrinks` is
- * set, the check ends at the first confirmed fault, because the shrinking has a time limit.
+ * set, the check ends at the first confirmed fault, which saves time.
  */
 export async function judgeRelease(
   running: Loadable,
   released: Loadable,
   given: Partial<ReleaseTerms> = {},
   specifications: Parameters<typeof prepareRelease>[1] = [],
-  { seed = 1, histories = releaseHistoryCount, shrinks = false } = {}
+  { seed = 1, histories, shrinks = false }: { seed?: number; histories?: number; shrinks?: boolean } = {}
 ): Promise<ReleaseVerdict> {
   const load = (each: Loadable) => (typeof each === 'function' ? each() : each)
   const next = load(released)
@@ -40,14 +39,13 @@ export async function judgeRelease(
   }
   const folder = createScratchFolder()
   const found = new Error('the check has found a fault')
-  let verdict: ReleaseVerdict = { histories: 0 }
+  let verdict: ReleaseVerdict = { histories: 0, planned: 0 }
   try {
     await runReleaseCheck({
       load: async () => prepareRelease([load(running), load(released)], specifications, terms),
       terms,
       seed,
       histories,
-      searchMs: Infinity,
       folder,
       onVerdict(each) {
         verdict = each

@@ -1,17 +1,17 @@
 import { describe, expect, it } from 'vitest'
 import { describeReport } from '../../src/index.js'
 import { moduleUrl, specifications } from './module-files.js'
-import { checkWithoutTimeLimit } from '../time-limits.js'
+import { checkWithFixedSeed } from '../fixed-seed.js'
 
 describe('a check of modules', () => {
   it('passes a correct upgrade, also in the histories that reload the modules', async () => {
     const versions = [moduleUrl('names.mjs'), moduleUrl('tags.mjs')]
-    const report = await checkWithoutTimeLimit({ versions, specifications, workers: 2, budget: { histories: 20 } })
+    const report = await checkWithFixedSeed({ versions, specifications, workers: 2, budget: { histories: 20 } })
     expect(report, describeReport(report)).toMatchObject({ passed: true, histories: 20 })
   })
 
   it('finds a transform that loses the state of a simulation object', async () => {
-    const report = await checkWithoutTimeLimit({
+    const report = await checkWithFixedSeed({
       versions: [moduleUrl('names.mjs'), moduleUrl('tags-forgotten.mjs')],
       specifications,
       workers: 1
@@ -26,15 +26,15 @@ describe('a check of modules', () => {
 
   it('reports an error that the code throws outside of any call', async () => {
     const versions = [moduleUrl('names.mjs'), moduleUrl('names-throw-later.mjs')]
-    await expect(checkWithoutTimeLimit({ versions, workers: 1 })).rejects.toMatchObject({
+    await expect(checkWithFixedSeed({ versions, workers: 1 })).rejects.toMatchObject({
       code: 'HostFailed',
-      message: 'The code under check threw outside of a call: planted: too late.'
+      message: expect.stringMatching(/^The check has no verdict.*threw outside of a call: planted: too late/) as string
     })
   })
 
   it('stops when its signal aborts', async () => {
     const stopped = new AbortController()
-    const checking = checkWithoutTimeLimit({
+    const checking = checkWithFixedSeed({
       versions: [moduleUrl('names.mjs'), moduleUrl('tags.mjs')],
       specifications,
       workers: 1,
@@ -46,13 +46,13 @@ describe('a check of modules', () => {
 
   it('finds the same flaw without a specification, because no event may change an answer (R10)', async () => {
     const versions = [moduleUrl('names.mjs'), moduleUrl('tags-forgotten.mjs')]
-    const { failure } = await checkWithoutTimeLimit({ versions, workers: 1 })
+    const { failure } = await checkWithFixedSeed({ versions, workers: 1 })
     expect(failure).toMatchObject({ kind: 'identity', actual: '0' })
     expect(failure?.text).toContain('returns a different result after upgrade')
   })
 
   it('finds state that is kept in a variable, because a new process loses it', async () => {
-    const report = await checkWithoutTimeLimit({
+    const report = await checkWithFixedSeed({
       versions: [moduleUrl('names.mjs'), moduleUrl('tags-remembered.mjs')],
       specifications,
       workers: 2

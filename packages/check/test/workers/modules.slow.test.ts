@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { createTemporaryFolder } from '@instar/simulator-runtime/internal'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { moduleUrl, specifications } from './module-files.js'
-import { checkWithoutTimeLimit } from '../time-limits.js'
+import { checkWithFixedSeed } from '../fixed-seed.js'
 
 describe('a check of modules', () => {
   it('loads them through a link, runs in several workers and reports progress', async () => {
@@ -12,7 +12,7 @@ describe('a check of modules', () => {
     symlinkSync(import.meta.dirname, join(folder, 'link'))
     const versions = ['names.mjs', 'tags.mjs'].map(name => join(folder, 'link/modules', name))
     const progress: number[] = []
-    const report = await checkWithoutTimeLimit({
+    const report = await checkWithFixedSeed({
       versions,
       specifications,
       workers: 2,
@@ -25,13 +25,13 @@ describe('a check of modules', () => {
 
   it('changes the time zone in a restricted process too', async () => {
     const versions = [moduleUrl('names.mjs'), moduleUrl('names-only-in-utc.mjs')]
-    const { failure } = await checkWithoutTimeLimit({ versions, workers: 1, path: '2' })
+    const { failure } = await checkWithFixedSeed({ versions, workers: 1, path: '2' })
     expect(failure?.transcript).toMatch(/time zone \w+\/[^]*in the class of version 2 threw: planted: not UTC/)
   })
 
   it('names the module that does not export a class or an upgrade', async () => {
     const versions = [moduleUrl('tags.mjs'), moduleUrl('names.mjs')]
-    await expect(checkWithoutTimeLimit({ versions, workers: 1 })).rejects.toThrow(
+    await expect(checkWithFixedSeed({ versions, workers: 1 })).rejects.toThrow(
       'Version 1 must be a class (defineClass)'
     )
   })

@@ -19,6 +19,8 @@ export interface UpgradeCheckRecord {
   readonly specified: boolean
   readonly seed: number
   readonly histories: number
+  /** The number of histories that the check of a release runs for this contract. Absent in the records of Instar 0.6.0. */
+  readonly releaseHistories?: number
   /** Messages that list the versions, methods and commands that the check did not cover. */
   readonly gaps?: readonly string[]
   readonly instar: string
@@ -56,7 +58,7 @@ async function findCheckRecord(bundle: string, folder: string, cwd: string): Pro
   return beside === undefined || (other !== undefined && other.checkedAt > beside.checkedAt) ? other : beside
 }
 
-/** Returns the number of histories that the upgrade between two bundles has passed in its newest check, or 0. */
+/** Returns the number of histories that the upgrade between two bundles has passed in its newest check. Returns 0 unless that check was longer than the check of a release. */
 export async function countPassedHistories(
   oldBundle: string,
   bundle: string,
@@ -64,7 +66,8 @@ export async function countPassedHistories(
   cwd: string
 ): Promise<number> {
   const record = await findCheckRecord(bundle, folder, cwd)
-  return record?.passed === true && record.oldBundle === oldBundle ? record.histories : 0
+  if (record?.passed !== true || record.oldBundle !== oldBundle) return 0
+  return record.histories > (record.releaseHistories ?? Infinity) ? record.histories : 0
 }
 
 /** Copies each class's newest result of `instar upgrade check` into the folder of the proposal, so that the signers receive the results. */

@@ -4,7 +4,7 @@
 import { rm } from 'node:fs/promises'
 import { extname, join, resolve } from 'node:path'
 import type { BuiltBundle } from '@instar/bundler'
-import type { ReleaseFault, ReleaseUnderCheck, ReleaseVerdict } from '@instar/check'
+import type { ReleaseFault, ReleaseUnderCheck, ReleaseVerdict, TopicsVerdict } from '@instar/check'
 import {
   formatCount,
   formatNameList,
@@ -13,25 +13,28 @@ import {
   messageOf,
   sourceVersionOf,
   upgradeSharesState,
-  type ClassUpgrade
+  stripFullStop,
+  type CheckResult,
+  type ClassUpgrade,
+  type UndecidedCheck
 } from '@instar/formats'
 import { createTemporaryFolder } from '@instar/node/control'
+import { describeForbiddenActions } from '@instar/sandbox/confinement'
 import { maybeLoadPublishedClass, type BuiltClass, type PlannerContext, type ReleaseDraft } from '@instar/planner'
 import { CommandRefusedError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { withOldClassModule } from '../project/old-sources.js'
+import { openCheckProgress } from './check-progress.js'
 import { countPassedHistories, findAdjacentSpecification } from './check-record.js'
 
 /** What the plan says about the check of a release that the check has not stopped. */
 export interface ReleaseCheckSummary {
   /** One sentence for each result that is no risk. */
   readonly lines: readonly string[]
-  /** Sentences about changed results, and about upgrades that could not be checked. */
+  /** Sentences about changed results, and about violations that stop no release. */
   readonly warnings: readonly string[]
 }
 
-/** The check may add ten seconds to a release. The rest is for ending its processes and deleting their files. */
-const checkTimeMs = 9000
 const releaseMessageCount = 200
 const namesMax = 5
 const shownStepsMax = 12
@@ -46,13 +49,16 @@ interface CheckedUpgrade {
   readonly from: number
 }
 
-type Outcome = ReleaseVerdict & { readonly isRecorded?: true }
+/** `isRecorded` is set if an earlier run of `instar upgrade check` replaces the check. */
+type Outcome = CheckResult<ReleaseVerdict & { readonly isRecorded?: true }>
+
+const lacksRunningCode = { kind: 'inapplicable', cause: 'your peer lacks the code of the running version' } as const
 
 /**
- * Checks each upgrade of a class in a release, within ten seconds in all. Of a program, only the topics are checked.
+ * Checks each upgrade of a class in a release. Of a program, only the topics are checked.
  *
  * @param out the folder of the proposal, which may hold the record of a longer check
- * @throws InstarError `UpgradeCheckFailed` if the release loses data, or has a crash that the running version does not have
+ * @throws InstarError `UpgradeCheckFailed` if the release loses data, has a crash that the running version does not have, or gets no verdict
  */
 export async function checkReleaseDraft(
   draft: ReleaseDraft,
@@ -60,70 +66,83 @@ export async function checkReleaseDraft(
   out: string,
   io: Io
 ): Promise<ReleaseCheckSummary> {
-  const all = await listCheckedUpgrades(draft, published)
-  const [lines, warnings]: [string[], string[]] = [[], []]
-  for (const each of all.filter(({ upgrade }) => upgrade.program !== undefined)) {
-    const summary = await checkReleasedTopics(each, draft.descriptor.version, io.cwd)
-    lines.push(...summary.lines)
-    warnings.push(...summary.warnings)
+  const { version } = draft.descriptor
+  const { programs = [], classes = [] } = Object.groupBy(await listCheckedUpgrades(draft, published), each =>
+    each.upgrade.program === undefined ? 'classes' : 'programs'
+  )
+  const summaries: ReleaseCheckSummary[] = []
+  for (const each of programs) summaries.push(await checkReleasedTopics(each, version, io))
+  const outcomes = classes.length === 0 ? [] : await checkUpgrades(classes, out, io)
+  const checked = classes.map((each, i) => ({ ...each, outcome: outcomes[i] as Outcome }))
+  // Report a fault before a missing verdict, which would suggest --no-check.
+  for (const { outcome, module, from } of checked)
+    if ('report' in outcome && outcome.report.fault !== undefined)
+      throw createRefusal(outcome.report.fault, module.source, [from, version])
+  for (const each of checked) {
+    const subject = classes.length === 1 ? '' : ` ${each.upgrade.newClass} from version ${each.from}`
+    summaries.push(summariseOutcome(each.outcome, each, subject))
   }
-  const upgrades = all.filter(({ upgrade }) => upgrade.program === undefined)
-  if (upgrades.length === 0) return { lines, warnings }
-  const outcomes = await checkUpgrades(upgrades, out, io)
-  const { releaseHistoryCount: planned } = await import('@instar/check')
-  for (const [i, { upgrade, module, from }] of upgrades.entries()) {
-    const { histories, fault, change, remark, unreached, missed, obstacle, isRecorded } = outcomes[i] as Outcome
-    if (fault !== undefined) throw createRefusal(fault, module.source, [from, draft.descriptor.version])
-    const subject = upgrades.length === 1 ? '' : ` ${upgrade.newClass} from version ${from}`
-    if (obstacle !== undefined)
-      warnings.push(`The check could not run${subject && ` for${subject}`}: ${toClause(obstacle)}.`)
-    else if (isRecorded)
-      lines.push(`Checked${subject} before: ${histories} histories of instar upgrade check have passed.`)
-    else {
-      const cut = histories < planned ? ' Then the time ran out.' : ''
-      const found = upgrade.drops === undefined ? 'no lost data' : 'no undeclared loss'
-      lines.push(`Checked${subject}: ${found} and no new crash in ${histories} of ${planned} histories.${cut}`)
+  return { lines: summaries.flatMap(each => each.lines), warnings: summaries.flatMap(each => each.warnings) }
+}
+
+/** @throws InstarError `UpgradeCheckFailed` if the outcome has no verdict */
+function summariseOutcome(outcome: Outcome, checked: CheckedUpgrade, subject: string): ReleaseCheckSummary {
+  if (outcome.kind === 'undecided') throw createUndecidedError(outcome, checked)
+  if (outcome.kind === 'inapplicable')
+    return {
+      lines: [`The check does not apply${subject && ` to${subject}`}, because ${toClause(outcome.cause)}.`],
+      warnings: []
     }
-    if (unreached !== undefined)
-      lines.push(
-        `Not checked: ${formatNameList(unreached, namesMax)} never succeeded. To get past a login, give \`opening\` calls in ${toSpecificationName(module.source)}.`
-      )
-    if (change !== undefined)
-      warnings.push(`Results differ from version ${from}. For example, after some calls, ${toClause(change)}.`)
-    if (missed !== undefined) warnings.push(missed)
-    if (remark !== undefined)
-      warnings.push(`The check has found a violation that stops no release: ${toClause(remark)}.`)
-  }
+  const { upgrade, module, from } = checked
+  const { histories, change, remark, unreached, missed, brokenMethod, attempts = [], isRecorded } = outcome.report
+  const [lines, warnings]: [string[], string[]] = [[], []]
+  const found = upgrade.drops === undefined ? 'no lost data' : 'no undeclared loss'
+  lines.push(
+    isRecorded
+      ? `Checked${subject} before: ${histories} histories of instar upgrade check have passed.`
+      : `Checked${subject}: ${found} and no new crash in ${histories} histories.`
+  )
+  if (unreached !== undefined)
+    lines.push(
+      `Not checked: ${formatNameList(unreached, namesMax)} never succeeded. To get past a login, give \`opening\` calls in ${toSpecificationName(module.source)}. You can give \`arguments\` there too.`
+    )
+  if (brokenMethod !== undefined)
+    lines.push(`Not checked: ${brokenMethod}, in which version ${from} hangs or ends its process.`)
+  if (attempts.length > 0)
+    lines.push(`Not checked: the calls that failed because ${toClause(describeForbiddenActions(attempts))}.`)
+  if (change !== undefined)
+    warnings.push(`Results differ from version ${from}. For example, after some calls, ${toClause(change)}.`)
+  if (missed !== undefined) warnings.push(missed)
+  if (remark !== undefined) warnings.push(`The check has found a violation that stops no release: ${toClause(remark)}.`)
   return { lines, warnings }
 }
 
-async function checkReleasedTopics(
-  { upgrade, module, running, from }: CheckedUpgrade,
-  version: number,
-  cwd: string
-): Promise<ReleaseCheckSummary> {
+async function checkReleasedTopics(checked: CheckedUpgrade, version: number, io: Io): Promise<ReleaseCheckSummary> {
+  const { upgrade, module, running, from } = checked
   // A release of only the program's files reuses the published module.
   if (running?.bundle === upgrade.bundle) return { lines: [], warnings: [] }
-  const warn = (obstacle: string) => ({
-    lines: [],
-    warnings: [`The topics could not be checked: ${toClause(obstacle)}.`]
-  })
-  if (running === undefined) return warn('your peer lacks the code of the running version')
   const { checkTopics, describeCheckedTopics } = await import('@instar/check')
   const folder = createTemporaryFolder('instar-check-')
-  try {
-    const { modules, specifications } = await writeModules(running, module, folder, cwd)
+  const { showRetry: onRetry } = await openCheckProgress(io)
+  const run = async (): Promise<CheckResult<TopicsVerdict>> => {
+    const paths = running === undefined ? lacksRunningCode : await writeModules(running, module, folder, io.cwd)
+    if ('kind' in paths) return paths
     const keepsContract = upgrade.compatible || upgrade.adds !== undefined
     // The seed is fixed, so that a release gets the same verdict each time.
-    const options = { seed: 1, messages: releaseMessageCount, timeMs: checkTimeMs, keepsContract }
-    const verdict = await checkTopics({ versions: modules, specifications, ...options })
-    const { fault, obstacle } = verdict
-    if (fault !== undefined) throw createRefusal({ ...fault, steps: [] }, module.source, [from, version])
-    if (obstacle !== undefined) return warn(obstacle)
-    return { lines: describeCheckedTopics(verdict, [from, version]).map(line => `Checked ${line}`), warnings: [] }
-  } finally {
-    await rm(folder, { recursive: true, force: true })
+    const options = { seed: 1, messages: releaseMessageCount, keepsContract, onRetry }
+    return checkTopics({ versions: paths.modules, specifications: paths.specifications, ...options })
   }
+  const result = await run().finally(() => rm(folder, { recursive: true, force: true }))
+  if (result.kind === 'undecided') throw createUndecidedError(result, checked)
+  if (result.kind === 'inapplicable')
+    return { lines: [`The check of the topics does not apply, because ${toClause(result.cause)}.`], warnings: [] }
+  const { fault, unreached = [] } = result.report
+  if (fault !== undefined) throw createRefusal({ ...fault, steps: [] }, module.source, [from, version])
+  const lines = [
+    ...describeCheckedTopics(result.report, [from, version]).map(line => `Checked ${line}`),
+    ...unreached.map(topic => `Not checked: ${topic}, because no generated message fits version ${from}.`)
+  ]
+  return { lines, warnings: [] }
 }
 
 async function listCheckedUpgrades(
@@ -153,33 +172,31 @@ function toTerms(upgrade: ClassUpgrade): ReleaseUnderCheck['terms'] {
 }
 
 async function checkUpgrades(upgrades: readonly CheckedUpgrade[], out: string, io: Io): Promise<Outcome[]> {
-  const endMs = performance.now() + checkTimeMs
-  const { checkRelease, releaseHistoryCount } = await import('@instar/check')
+  const { checkRelease } = await import('@instar/check')
   const folder = createTemporaryFolder('instar-check-')
   const stopped = new AbortController()
   const release = io.onInterrupt(() => stopped.abort(new CommandRefusedError('Stopped, so nothing was signed.')))
-  const page = io.isJson ? undefined : await io.openPage?.()
+  const progress = await openCheckProgress(io)
   try {
     const prepared = await Promise.all(
       upgrades.map(async ({ upgrade, module, running }, i): Promise<Outcome | ReleaseUnderCheck> => {
-        if (running === undefined) return { histories: 0, obstacle: 'your peer lacks the code of the running version' }
+        if (running === undefined) return lacksRunningCode
         const histories = await countPassedHistories(running.bundle, module.built.bundle, out, io.cwd)
-        if (histories > releaseHistoryCount) return { histories, isRecorded: true }
-        return writeModules(running, module, join(folder, String(i)), io.cwd).then(
-          paths => ({ ...paths, terms: toTerms(upgrade) }),
-          (thrown: unknown) => ({ histories: 0, obstacle: messageOf(thrown) })
-        )
+        if (histories > 0) return { kind: 'pass', report: { histories, planned: histories, isRecorded: true } }
+        const paths = await writeModules(running, module, join(folder, String(i)), io.cwd)
+        return 'kind' in paths ? paths : { ...paths, terms: toTerms(upgrade) }
       })
     )
     const waiting = prepared.filter(each => 'terms' in each)
-    const draw = (done: number) => page?.draw(`Checking: ${done} of ${waiting.length * releaseHistoryCount} histories…`)
-    if (waiting.length > 0 && page === undefined) io.line('Checking…')
-    draw(0)
-    const timeMs = endMs - performance.now()
-    const verdicts = await checkRelease(waiting, { timeMs, onProgress: draw, signal: stopped.signal })
-    return prepared.map(each => ('terms' in each ? (verdicts[waiting.indexOf(each)] as ReleaseVerdict) : each))
+    if (waiting.length > 0) progress.begin()
+    const results = await checkRelease(waiting, {
+      onProgress: (done, planned) => progress.show(`Checking: ${done} of ${planned} histories…`),
+      onRetry: progress.showRetry,
+      signal: stopped.signal
+    })
+    return prepared.map(each => ('terms' in each ? (results[waiting.indexOf(each)] as Outcome) : each))
   } finally {
-    page?.clear()
+    progress.clear()
     release()
     await rm(folder, { recursive: true, force: true })
   }
@@ -191,21 +208,29 @@ async function writeModules(
   { built, source }: BuiltClass,
   folder: string,
   cwd: string
-): Promise<Omit<ReleaseUnderCheck, 'terms'>> {
+): Promise<Omit<ReleaseUnderCheck, 'terms'> | UndecidedCheck> {
   const { buildSpecification, writeBundle } = await import('@instar/bundler')
   const write = async (name: string, bundle: BuiltBundle): Promise<string> => {
     await writeBundle(join(folder, name), bundle)
     return join(folder, name, 'files', bundle.entry)
   }
-  const modules = [await write('old', running), await write('new', built)] as const
-  const specifications = []
-  for (const [i, entry] of (await withOldClassModule([resolve(cwd, source)])).entries()) {
-    const [file, path] = [findAdjacentSpecification(entry), join(folder, `specification-${i}.mjs`)]
-    if (file === undefined) continue
-    await buildSpecification(file, path)
-    specifications.push(path)
+  try {
+    const modules = [await write('old', running), await write('new', built)] as const
+    const specifications = []
+    for (const [i, entry] of (await withOldClassModule([resolve(cwd, source)])).entries()) {
+      const [file, path] = [findAdjacentSpecification(entry), join(folder, `specification-${i}.mjs`)]
+      if (file === undefined) continue
+      await buildSpecification(file, path)
+      specifications.push(path)
+    }
+    return { modules, specifications }
+  } catch (thrown) {
+    return {
+      kind: 'undecided',
+      cause: `its files cannot be prepared: ${messageOf(thrown)}`,
+      remedy: 'Correct that error.'
+    }
   }
-  return { modules, specifications }
 }
 
 function toSpecificationName(source: string): string {
@@ -216,6 +241,19 @@ function toSpecificationName(source: string): string {
 function toClause(text: string): string {
   const line = text.replace(/\s*\n\s*/g, ' ').replace(/\.$/, '')
   return line.length > exampleLengthMax ? `${line.slice(0, exampleLengthMax)}…` : line
+}
+
+const lastResort = 'To release it anyway, add --no-check. The signers see that.'
+
+function createUndecidedError({ cause, remedy }: UndecidedCheck, { module, from }: CheckedUpgrade): InstarError {
+  const lines = [
+    `The check of ${module.source} against version ${from} has no verdict, so nothing was signed.`,
+    `${stripFullStop(cause.charAt(0).toUpperCase() + cause.slice(1))}.`,
+    remedy,
+    lastResort
+  ]
+  // oxlint-disable-next-line eslint-js/no-restricted-syntax -- a listing is printed line by line
+  return new InstarError('UpgradeCheckFailed', lines.join('\n'), { detail: { isListing: true } })
 }
 
 /** @param versions the numbers that the network gives the two versions, which the check calls 1 and 2 */
@@ -240,7 +278,7 @@ function createRefusal(
     ...(omitted > 0 ? [`  (${formatCount(omitted, 'earlier step')}, which --json lists)`] : []),
     ...steps.slice(-shownStepsMax).map(step => `  ${renumber(step)}`),
     renumber(remedy),
-    'To release it anyway, add --no-check. The signers see that.'
+    lastResort
   ]
   // oxlint-disable-next-line eslint-js/no-restricted-syntax -- a listing is printed line by line
   return new InstarError('UpgradeCheckFailed', lines.join('\n'), {

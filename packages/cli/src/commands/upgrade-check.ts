@@ -2,27 +2,30 @@ import { randomInt } from 'node:crypto'
 import { rm } from 'node:fs/promises'
 import { relative, resolve, join } from 'node:path'
 import type { CheckBudget, CheckGap, CheckReport, CheckUpgradeInit, TopicsVerdict } from '@instar/check'
-import { InstarError, omitUndefined, stripFullStop } from '@instar/formats'
+import { InstarError, omitUndefined, stripFullStop, type CheckResult } from '@instar/formats'
 import { createTemporaryFolder, instarVersion } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'
 import { inspectClassBundle } from '../authoring/build-class.js'
+import { openCheckProgress } from '../authoring/check-progress.js'
 import { findAdjacentSpecification, writeCheckRecord } from '../authoring/check-record.js'
 import type { CliCommand } from '../command.js'
 import { CommandRefusedError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { JsonOptions } from '../options/global.js'
 import { defaultProposalFolder } from '../options/upgrade.js'
-import { collectOptionValues, parseCount } from '../options/values.js'
+import { collectOptionValues, parseCount, parseDuration } from '../options/values.js'
 import { buildWithOldSources, withOldClassModule } from '../project/old-sources.js'
 
 /** The random seed of a check. If `path` is set, the check repeats only that one history. */
 type Seed = Pick<CheckUpgradeInit, 'seed' | 'path'>
 
+const defaultMessageCount = 400
+
 interface Options extends JsonOptions {
   readonly specification?: readonly string[]
   readonly seed?: Seed
-  readonly budget: number
-  readonly histories: number
+  readonly budget?: number
+  readonly histories?: number
   readonly out: string
 }
 
@@ -48,14 +51,14 @@ export function addUpgradeCheckCommand(upgrade: CliCommand): void {
       'repeat an earlier run, or only the history whose path a failure report names (default: a new seed)',
       parseSeed
     )
-    .durationOption('--budget <duration>', 'start no new history after this time', '60s')
-    .option('--histories <number>', 'maximum number of histories to run', parseCount, 400)
+    .option('--budget <duration>', 'give up without a verdict after this time (default: no limit)', parseDuration)
+    .option('--histories <number>', 'the number of histories (default: 400, or more for a large contract)', parseCount)
     .option('-o, --out <dir>', 'the folder of the proposal, in which the result is saved', defaultProposalFolder)
     .withoutGlobals('--data', '--timeout')
     .examples(
       'instar upgrade check src/upgrade-from-v1.ts',
       'instar upgrade check ./counter.ts ./counter-with-history.ts',
-      'instar upgrade check ./v1.ts ./v2.ts ./v3.ts --budget 10m --histories 20000',
+      'instar upgrade check ./v1.ts ./v2.ts ./v3.ts --histories 20000',
       'instar upgrade check ./v1.ts ./v2.ts --seed 7:12'
     )
     .run(async (io, genesis: string, upgrades: readonly string[], options: Options) => {
@@ -63,7 +66,7 @@ export function addUpgradeCheckCommand(upgrade: CliCommand): void {
       const release = io.onInterrupt(() =>
         stopped.abort(new CommandRefusedError('Stopped before the end, so no record was written.'))
       )
-      const page = io.isJson ? undefined : await io.openPage?.()
+      const progress = await openCheckProgress(io)
       try {
         const entries = await withOldClassModule([genesis, ...upgrades].map(each => resolve(io.cwd, each)))
         if (entries.length === 1)
@@ -77,18 +80,18 @@ export function addUpgradeCheckCommand(upgrade: CliCommand): void {
         const checked = await checkModules(entries, specifications, {
           budget: { histories: options.histories, timeMs: options.budget },
           ...options.seed,
-          onProgress: ({ histories, calls, events }) =>
-            page?.draw(`${histories} histories, ${calls} calls, ${events} events …`),
+          onProgress: ({ histories, plannedHistories, calls }) =>
+            progress.show(`Checking: ${histories} of ${plannedHistories} histories, ${calls} calls…`),
           signal: stopped.signal
         })
-        page?.clear()
-        if ('verdict' in checked) {
+        progress.clear()
+        if ('result' in checked) {
           await printTopicsVerdict(checked, io)
           return
         }
         // If the seed includes a `path`, the command has repeated only one generated test. That does not test the whole upgrade, so write
-        // no record of a check for the signers.
-        if (options.seed?.path === undefined) {
+        // no record of a check for the signers. A check without a verdict writes none either.
+        if (options.seed?.path === undefined && !checked.report.isOutOfTime) {
           await writeCheckRecords(checked, resolve(io.cwd, options.out), io)
           io.line(
             `Saved the result for the signers in ${join(options.out, 'checks/')}. You may delete that folder after the release.`
@@ -96,7 +99,7 @@ export function addUpgradeCheckCommand(upgrade: CliCommand): void {
         }
         await printReport(checked, io)
       } finally {
-        page?.clear()
+        progress.clear()
         release()
       }
     })
@@ -120,7 +123,7 @@ const seriousGaps: ReadonlyArray<CheckGap['kind']> = [
 
 async function writeCheckRecords({ report, bundles }: CheckedModules, out: string, io: Io): Promise<void> {
   const { describeGaps } = await import('@instar/check')
-  const { failure, seed, histories, unspecified } = report
+  const { failure, seed, histories, releaseHistories, unspecified } = report
   const gaps = describeGaps(report.gaps.filter(gap => seriousGaps.includes(gap.kind)))
   for (const [i, bundle] of bundles.entries()) {
     if (i === 0) continue
@@ -132,6 +135,7 @@ async function writeCheckRecords({ report, bundles }: CheckedModules, out: strin
       specified: !unspecified.includes(i + 1),
       seed,
       histories,
+      releaseHistories,
       gaps,
       instar: instarVersion,
       checkedAt: new Date(io.now()).toISOString()
@@ -147,14 +151,23 @@ async function printReport({ report, bundles, specifications }: CheckedModules, 
     ...describeReport(report).split('\n')
   ])
   if (report.failure !== undefined) throw new CommandRefusedError(`The upgrade is wrong: ${report.failure.text}`)
-  if (!report.passed) throw new CommandRefusedError('No history ran: raise --histories or --budget.')
+  if (report.isOutOfTime) throw new CommandRefusedError('The check has no verdict: raise or omit --budget.')
+  if (!report.passed) throw new CommandRefusedError('No history ran: raise --histories.')
 }
 
-async function printTopicsVerdict({ verdict, bundles, seed }: CheckedTopics, io: Io): Promise<void> {
+async function printTopicsVerdict({ result, bundles, seed }: CheckedTopics, io: Io): Promise<void> {
   const { describeCheckedTopics } = await import('@instar/check')
-  const { fault, obstacle } = verdict
-  if (obstacle !== undefined)
-    throw new InstarError('BadInput', `The topics cannot be checked: ${stripFullStop(obstacle)}.`)
+  if (!('report' in result)) {
+    const remedy = result.kind === 'undecided' ? ` ${result.remedy}` : ''
+    throw new InstarError('BadInput', `The topics cannot be checked, because ${stripFullStop(result.cause)}.${remedy}`)
+  }
+  const { report: verdict } = result
+  const { fault, unreached } = verdict
+  if (unreached !== undefined)
+    throw new InstarError(
+      'BadInput',
+      `No generated message fits the old version of the topic ${unreached.join(', ')}. Provide some with \`arguments\` in defineCalls.`
+    )
   const versions = bundles.map((_, i) => i + 1)
   io.result({ passed: fault === undefined, ...verdict, seed, bundles }, () => [
     ...describeCheckedTopics(verdict, versions),
@@ -167,7 +180,7 @@ async function printTopicsVerdict({ verdict, bundles, seed }: CheckedTopics, io:
 }
 
 interface CheckedTopics {
-  readonly verdict: TopicsVerdict
+  readonly result: CheckResult<TopicsVerdict>
   readonly bundles: readonly string[]
   readonly seed: number
 }
@@ -186,7 +199,7 @@ interface CheckedModules {
 async function checkModules(
   entries: readonly string[],
   specifications: readonly string[],
-  init: Omit<CheckUpgradeInit, 'versions' | 'specifications' | 'budget'> & { readonly budget: Required<CheckBudget> }
+  init: Omit<CheckUpgradeInit, 'versions' | 'specifications' | 'budget'> & { readonly budget: CheckBudget }
 ): Promise<CheckedModules | CheckedTopics> {
   const { buildSpecification, inspectModule, mayHaveAssets, writeBundle } = await import('@instar/bundler')
   const { checkTopics, checkUpgrade } = await import('@instar/check')
@@ -221,8 +234,8 @@ async function checkModules(
     if (later.every(each => each.facts.contract.topics === undefined))
       return { report: await checkUpgrade({ ...init, ...paths }), bundles, specifications }
     const { seed = randomInt(2 ** 31), budget, signal } = init
-    const verdict = await checkTopics({ ...paths, seed, messages: budget.histories, timeMs: budget.timeMs, signal })
-    return { verdict, bundles, seed }
+    const result = await checkTopics({ ...paths, seed, messages: budget.histories ?? defaultMessageCount, signal })
+    return { result, bundles, seed }
   } catch (error) {
     if (!(error instanceof TypeError)) throw error
     // The checker throws a TypeError for mistakes of the author, such as a missing generator or modules in the wrong order.

@@ -1,12 +1,13 @@
 // A release must not refuse or change a value that the running version accepts, unless its author declares that with `--narrows`.
 
-import type { ValidatorDifference } from '@instar/bundler'
+import type { ValidatorComparison, ValidatorDifference } from '@instar/bundler'
 import { compareContracts } from '@instar/bundler/contracts'
-import { InstarError } from '@instar/formats'
+import { InstarError, stripFullStop } from '@instar/formats'
 import { listNarrowedMethods, suggestNarrowing, type ClassChange } from './class-change.js'
 import { maybeLoadPublishedClass, type BuiltClass, type PlannerContext, type ReleaseSettings } from './inputs.js'
 
-type ReviewInit = Pick<ReleaseSettings, 'narrows'> & Pick<PlannerContext, 'published' | 'compareValidators'>
+type ReviewInit = Pick<ReleaseSettings, 'narrows' | 'isUnchecked'> &
+  Pick<PlannerContext, 'published' | 'compareValidators'>
 
 /** A message or a plan shows at most this many differences of one kind. */
 const linesMax = 8
@@ -18,7 +19,8 @@ export function toNarrowingTest({ narrows = [] }: Pick<ReleaseSettings, 'narrows
 
 /**
  * Compares the validators of a module with those of version `version`, and adds the findings to its change.
- * @throws InstarError BadInput if the module has a narrowing that the author has not declared
+ * @throws InstarError BadInput if the module has a narrowing that the author has not declared, or UpgradeCheckFailed if the
+ *   comparison has no verdict
  */
 export async function reviewValidators(
   module: BuiltClass,
@@ -27,7 +29,7 @@ export async function reviewValidators(
   init: ReviewInit
 ): Promise<ClassChange> {
   if (init.narrows === 'any') return change
-  const { differences, flaw } = await findDifferences(module, change, version, init)
+  const { differences, tried } = await findDifferences(module, change, version, init)
   const encoding = differences.find(each => each.isEncoding)
   if (encoding !== undefined)
     throw new InstarError('BadInput', `In ${module.source}, the topic ${encoding.path} ${encoding.what}.`)
@@ -45,13 +47,20 @@ export async function reviewValidators(
     ]
     throw new InstarError('BadInput', lines.join('\n'), { detail: { isListing: true } })
   }
+  if (tried?.kind === 'undecided' && init.isUnchecked !== true)
+    throw new InstarError(
+      'UpgradeCheckFailed',
+      `The comparison of the validators of ${module.source} with those of version ${version} has no verdict, because ${stripFullStop(tried.cause)}. ${tried.remedy} To release it anyway, add --no-check. The signers see that.`
+    )
   const widenings = differences.filter(each => each.isWidening && !narrowings.some(({ path }) => path === each.path))
   const hints = [
     ...formatDifferences(narrowings).map(line => `Unlike version ${version}, ${line}.`),
     ...(change.fields.compatible ? formatDifferences(widenings) : []).map(
       line => `${line}. Peers refuse such values until they have upgraded.`
     ),
-    ...(flaw === undefined ? [] : [`Instar could not try the validators with sample values: ${flaw}.`])
+    ...(tried && 'cause' in tried
+      ? [`The validators were not compared with sample values, because ${stripFullStop(tried.cause)}.`]
+      : [])
   ]
   return { ...change, narrows: listNarrowedMethods(narrowings), hints: [...change.hints, ...hints] }
 }
@@ -61,7 +70,7 @@ async function findDifferences(
   { fields }: ClassChange,
   version: number,
   { published, compareValidators }: ReviewInit
-): Promise<{ differences: readonly ValidatorDifference[]; flaw?: string }> {
+): Promise<{ differences: readonly ValidatorDifference[]; tried?: ValidatorComparison | undefined }> {
   if (fields.oldClass === undefined) return { differences: [] }
   const isUpgrade = !fields.compatible && fields.adds === undefined
   const running = await maybeLoadPublishedClass({ published }, fields.oldClass, version)
@@ -74,8 +83,7 @@ async function findDifferences(
   const hasValidators = facts.contract.types !== undefined && served.methods.length > 0
   const isNeeded = hasValidators && (old !== undefined || (isUpgrade && facts.diff !== undefined))
   const tried = isNeeded ? await compareValidators?.({ published: old, next: built, isUpgrade }) : undefined
-  if (tried === undefined || 'flaw' in tried) return { differences: known, ...tried }
-  return { differences: [...tried.differences, ...known] }
+  return { differences: [...(tried && 'report' in tried ? tried.report.differences : []), ...known], tried }
 }
 
 /** Returns one line for each distinct difference. At each path it takes the first one, which shows a value if the samples have found one. */

@@ -44,3 +44,12 @@ export function describeFailureOfConfinedCode(thrown: unknown, attempts: readonl
     ? describeForbiddenActions(tried)
     : `${messageOf(thrown)}; ${describeForbiddenActions(tried)}`
 }
+
+const causeDepthMax = 8
+
+/** Whether an error, or one of its causes, says that the confinement has refused a connection or another action. */
+export function isCausedByRefusal(thrown: unknown, depth = 0): boolean {
+  if (!(thrown instanceof Error) || depth > causeDepthMax) return false
+  const { code } = thrown as { code?: unknown }
+  return code === 'EACCES' || code === 'ERR_ACCESS_DENIED' || isCausedByRefusal(thrown.cause, depth + 1)
+}

@@ -15,6 +15,8 @@ export interface ConfinedProcessInit {
   /** An existing folder that the process can read and write. It can open LevelDB databases there. */
   readonly write?: string
   readonly heapMiB?: number
+  /** The descriptor of an open file, which the process inherits for its progress record. */
+  readonly progressFile?: number
   /** Receives each message from the process. Control characters are removed, so that the author's code cannot hide or fake terminal output. */
   readonly onMessage: (message: unknown) => void
 }
@@ -35,10 +37,10 @@ const stderrCharactersMax = 2000
  * {@link lockDown} to close those gaps.
  */
 export function forkConfined(init: ConfinedProcessInit): ConfinedProcess {
-  const { heapMiB } = init
+  const { heapMiB, progressFile } = init
   const written = init.write === undefined ? [] : withRealPath(init.write)
   const readable = [...listPackageFolders(init.package), ...init.read.flatMap(withRealPath), ...written]
-  const stdio = ['ignore', 'ignore', 'pipe', 'ipc'] as const
+  const stdio = ['ignore', 'ignore', 'pipe', 'ipc', ...(progressFile === undefined ? [] : [progressFile])] as const
   const child = fork(init.module, init.args ?? [], {
     execPath: process.execPath,
     execArgv: [

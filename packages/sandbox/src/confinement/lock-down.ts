@@ -11,6 +11,12 @@ import { disableNetworkAccess, replacePropertyPermanently } from './refuse-netwo
 
 const attemptsMax = 20
 const permissionChannels = ['fs', 'child', 'worker', 'addon', 'inspector', 'wasi', 'net', 'ffi']
+let refusalCount = 0
+
+/** Returns how often {@link lockDown} has refused an action in this process so far. */
+export function countRefusals(): number {
+  return refusalCount
+}
 
 /**
  * Disables dangerous features until the process exits. Node's permission model does not cover these features: signals to other
@@ -22,6 +28,7 @@ const permissionChannels = ['fs', 'child', 'worker', 'addon', 'inspector', 'wasi
 export function lockDown(): readonly string[] {
   const attempts: string[] = []
   const onAttempt = (attempt: string): void => {
+    refusalCount++
     if (attempts.length < attemptsMax && !attempts.includes(attempt)) attempts.push(attempt)
   }
   const refuse = (owner: object, name: string, attempt: string): void => {
