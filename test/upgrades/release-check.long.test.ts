@@ -41,7 +41,7 @@ test('a patch that loses data is refused, unless the author skips the check, whi
   })
   const plan = await author.succeed(`release shouts.ts ${quickReleaseOptions}`)
   expect(plan).toMatch(/! Results differ from version 1\. For example, .*get\(.*\) returns ".*!" instead of/)
-  expect(plan).toMatch(/^Checked: no lost data and no new crash in 16 histories/m)
+  expect(plan).toMatch(/^Checked: no lost data and no new crash in \d+ histories/m)
 
   const refusal = await author.fail(1, `release moves.ts ${quickReleaseOptions}`)
   expect(refusal).toMatch(

@@ -42,7 +42,7 @@ export interface CheckSummary {
   readonly unspecified: readonly number[]
   /** Whether the specifications define a network. */
   readonly hasNetwork: boolean
-  /** The number of histories that the check of a release runs. They try each part of the contract. */
+  /** The number of histories that the check of a release runs at most. They try each part of the contract. */
   readonly releaseHistories: number
 }
 

@@ -34,7 +34,7 @@ export interface CheckReport extends CheckCounts {
   readonly seed: number
   /** The number of histories that the budget allows. */
   readonly plannedHistories: number
-  /** The number of histories that the check of a release runs. Fewer histories do not try each part of a large contract. */
+  /** The number of histories that the check of a release runs at most. Fewer histories do not try each part of a large contract. */
   readonly releaseHistories: number
   /** Whether `budget.timeMs` has ended the check before it has run all planned histories. */
   readonly isOutOfTime: boolean

@@ -32,6 +32,7 @@ import { type OpeningCallSequence, OpeningCallsGenerator } from './opening-calls
 import {
   narrowPools,
   planRound,
+  requiredHistoriesMin,
   roundHistoriesMin,
   wholeContractMethodsMax,
   type SliceVisit,
@@ -113,6 +114,11 @@ export class HistoryGenerator {
     return this.#rounds[0]?.length ?? roundHistoriesMin
   }
 
+  /** Whether even the shortest check needs this history of the first round. */
+  async isRequired(number: number): Promise<boolean> {
+    return (await this.#findVisit(number)).isRequired
+  }
+
   async generateHistory(number: number): Promise<TestHistory> {
     if (isTour((await this.#findVisit(number)).turn)) return this.#generateOfSize(number, 'tour')
     if (number % 20 !== 14) return this.#generateOfSize(number, number % 40 === 26 ? 'long' : 'ordinary')
@@ -145,7 +151,7 @@ export class HistoryGenerator {
 
   async #findVisit(number: number): Promise<SliceVisit> {
     if (this.pools.every(each => each.commands.length + each.queries.length <= wholeContractMethodsMax))
-      return { turn: number }
+      return { turn: number, isRequired: number < requiredHistoriesMin }
     const methods = await (this.#survey ??= runInTimeZone(defaultTimeZone, () => this.#surveyMethods()))
     for (let [round, at] = [0, number]; ; round++) {
       const visits = (this.#rounds[round] ??= planRound(

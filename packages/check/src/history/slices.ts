@@ -23,12 +23,16 @@ export interface SliceVisit {
   readonly slice?: ReadonlySet<string>
   /** The number of earlier histories of the slice. It decides the kind of the history. */
   readonly turn: number
+  /** Whether the check of a release runs this history even after it has made its share of calls. */
+  readonly isRequired: boolean
 }
 
 /** A contract with more commands and queries than this is sliced. */
 export const wholeContractMethodsMax = 16
 /** The length of a round for a contract that is not sliced, and its least length for any other. */
 export const roundHistoriesMin = 16
+/** Of the histories of a contract that is not sliced, this many are required. Three of them are tours. */
+export const requiredHistoriesMin = 4
 const sliceMethodsMax = 12
 /** The changed slices share this many histories of a round, but each gets at least {@link changedVisitsMin}. */
 const changedHistories = 12
@@ -51,7 +55,7 @@ export function planRound(methods: readonly SurveyedMethod[], round: number, ran
   const visit = (slices: readonly Slice[], histories: number, least: number): SliceVisit[] => {
     const turns = slices.length === 0 ? 0 : Math.max(least, Math.ceil(histories / slices.length))
     return Array.from({ length: turns }, (_, turn) =>
-      slices.map(({ names }) => ({ slice: names, turn: round * turns + turn }))
+      slices.map(({ names }) => ({ slice: names, turn: round * turns + turn, isRequired: turn < least }))
     ).flat()
   }
   const first = visit(changed, others.length === 0 ? roundHistoriesMin : changedHistories, changedVisitsMin)

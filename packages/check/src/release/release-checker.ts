@@ -57,7 +57,7 @@ export interface ReleaseFault extends CheckViolation {
 export interface ReleaseVerdict {
   /** The number of finished histories. */
   readonly histories: number
-  /** The number of histories that a pass needs. It depends on the size of the contract. */
+  /** The largest number of histories that a pass may need. It depends on the size of the contract. */
   readonly planned: number
   readonly fault?: ReleaseFault
   /** The shortest example of a changed result. */
@@ -104,7 +104,7 @@ interface ReleaseCheckerInit {
   readonly load: () => Promise<VersionsUnderTest>
   readonly terms: ReleaseTerms
   readonly seed: number
-  /** Default: one round of the generator. */
+  /** The exact number of histories. Default: one round of the generator, within {@link callsMax}. */
   readonly histories?: number | undefined
   /** A method that no history may call. */
   readonly brokenMethod?: string | undefined
@@ -116,6 +116,8 @@ interface ReleaseCheckerInit {
 
 /** The number of histories that test only the converters of a derived upgrade, in memory, before each history on a real database. */
 const inMemoryHistoriesPerHistory = 2
+/** After this many calls of the real code, only the required histories still run. That keeps a release quick on any class. */
+const callsMax = 10_000
 /** The shrinking of a fault may run this many steps. */
 const shrinkStepsMax = 1000
 /** A fault must recur this often, because chance in the author's code can cause a single failure. */
@@ -153,6 +155,7 @@ class ReleaseChecker {
   #verdict: ReleaseVerdict = { histories: 0, planned: 0 }
   #coverage = emptyTestCoverage
   #runs = 0
+  #calls = 0
 
   constructor(init: ReleaseCheckerInit, lineage: VersionsUnderTest, reference: VersionsUnderTest) {
     this.#init = init
@@ -169,6 +172,10 @@ class ReleaseChecker {
     this.#update({ planned, brokenMethod })
     const inMemoryCount = this.#reference.derived.size === 0 ? 0 : inMemoryHistoriesPerHistory
     for (let number = 0; number < planned; number++) {
+      if (this.#init.histories === undefined && this.#calls >= callsMax && !(await this.#source.isRequired(number))) {
+        this.#update({ planned: this.#verdict.planned - 1 })
+        continue
+      }
       for (let i = 0; i < inMemoryCount; i++) {
         const history = await this.#source.generateShortHistory(number * inMemoryCount + i)
         if (await this.#reportFault(history, each => this.#judgeConverters(each))) return this.#verdict
@@ -176,7 +183,7 @@ class ReleaseChecker {
       const history = this.#withSwitches(await this.#source.generateTourOrShortHistory(number))
       if (await this.#reportFault(history, each => this.#judge(each))) return this.#verdict
       const [missed] = describeGaps(this.#coverage.open.filter(each => each.kind === 'missesOldData'))
-      this.#update({ histories: number + 1, unreached: this.#listUnreachedMethods(), missed })
+      this.#update({ histories: this.#verdict.histories + 1, unreached: this.#listUnreachedMethods(), missed })
     }
     return this.#verdict
   }
@@ -387,6 +394,7 @@ class ReleaseChecker {
           )
       })
     )
+    this.#calls += result.calls
     this.#coverage = mergeCoverage(this.#coverage, result.coverage)
     return { ...result, steps: result.ran.steps, responses }
   }

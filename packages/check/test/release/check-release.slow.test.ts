@@ -41,7 +41,7 @@ describe('the confined check of a release', () => {
   it('takes a refused connection for no crash, and reports it', async () => {
     expect(await check('tasks()', `tasks({ notify: () => ${webhook} })`)).toMatchObject({
       kind: 'pass',
-      report: { histories: 16, attempts: [`connect to ${address}`] }
+      report: { attempts: [`connect to ${address}`] }
     })
   })
 

@@ -19,7 +19,7 @@ export interface UpgradeCheckRecord {
   readonly specified: boolean
   readonly seed: number
   readonly histories: number
-  /** The number of histories that the check of a release runs for this contract. Absent in the records of Instar 0.6.0. */
+  /** The number of histories that the check of a release runs at most for this contract. Absent in the records of Instar 0.6.0. */
   readonly releaseHistories?: number
   /** Messages that list the versions, methods and commands that the check did not cover. */
   readonly gaps?: readonly string[]
