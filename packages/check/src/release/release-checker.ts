@@ -29,6 +29,7 @@ import {
   type VersionsUnderTest
 } from '../versions.js'
 import { isWrongResult, type CheckViolation, type FlawKind } from '../violation.js'
+import { countKeyDerivations } from '../workers/key-derivations.js'
 import { hasUpgraded, listLostData, toControlHistory, type LostData, type ObservedRun } from './lost-data.js'
 import { RunningVersion } from './running-version.js'
 
@@ -117,7 +118,9 @@ interface ReleaseCheckerInit {
 /** The number of histories that test only the converters of a derived upgrade, in memory, before each history on a real database. */
 const inMemoryHistoriesPerHistory = 2
 /** After this many calls of the real code, only the required histories still run. That keeps a release quick on any class. */
-const callsMax = 10_000
+const callsMax = 8000
+/** A password hash takes about as long as this many calls. */
+const callsPerKeyDerivation = 200
 /** The shrinking of a fault may run this many steps. */
 const shrinkStepsMax = 1000
 /** A fault must recur this often, because chance in the author's code can cause a single failure. */
@@ -172,7 +175,8 @@ class ReleaseChecker {
     this.#update({ planned, brokenMethod })
     const inMemoryCount = this.#reference.derived.size === 0 ? 0 : inMemoryHistoriesPerHistory
     for (let number = 0; number < planned; number++) {
-      if (this.#init.histories === undefined && this.#calls >= callsMax && !(await this.#source.isRequired(number))) {
+      const calls = this.#calls + callsPerKeyDerivation * countKeyDerivations()
+      if (this.#init.histories === undefined && calls >= callsMax && !(await this.#source.isRequired(number))) {
         this.#update({ planned: this.#verdict.planned - 1 })
         continue
       }

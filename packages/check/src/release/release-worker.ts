@@ -4,6 +4,7 @@ import { mkdtemp } from 'node:fs/promises'
 import { join } from 'node:path'
 import { serveConfinedCheck, type CheckSession } from '@instar/sandbox/confinement'
 import { isUnawaitedCallError } from '@instar/simulator-runtime/internal'
+import { cacheKeyDerivations } from '../workers/key-derivations.js'
 import type { ReleaseWorkerInit } from './check-release.js'
 import { prepareRelease, runReleaseCheck, type ReleaseVerdict } from './release-checker.js'
 
@@ -27,5 +28,6 @@ async function check(
   return { ...(await runReleaseCheck({ ...init, folder, seed: 1, load, onVerdict: report })), attempts }
 }
 
+cacheKeyDerivations()
 // Ignore the failure of a call to another peer that the author's code has not awaited. A real host ignores it too.
 await serveConfinedCheck(check, isUnawaitedCallError)

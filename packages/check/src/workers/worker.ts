@@ -12,6 +12,7 @@ import { InProcessHistoryChecker, type HistoryChecker } from '../history-checker
 import { OpeningCallsError } from '../history/opening-calls.js'
 import type { Specification } from '../specification.js'
 import { prepareVersionsUnderTest, type VersionDefinitions, type VersionsUnderTest } from '../versions.js'
+import { cacheKeyDerivations } from './key-derivations.js'
 import type {
   CheckModuleUrls,
   CheckWorkerInit,
@@ -26,6 +27,7 @@ import type {
  */
 const attempts = lockDown()
 enableProgressRecord()
+cacheKeyDerivations()
 
 function send(reply: CheckWorkerReply, then = (): void => undefined): void {
   process.send?.({ reply, attempts } satisfies CheckWorkerMessage, then)

@@ -1,3 +1,4 @@
+import { scryptSync } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { createServer, type AddressInfo } from 'node:net'
@@ -58,6 +59,17 @@ describe('the confined check of a release', () => {
     const result = await check('tasks({ others: 39 })', 'tasks({ others: 39, hasDue: true })')
     expect(result).toMatchObject(erasure)
     expect(result?.kind === 'failure' && result.report.histories).toBeLessThan(3)
+  })
+
+  it('gives a class the password hashes that it would get outside the check', async () => {
+    const [first, second] = ['a', 'b'].map(salt => scryptSync('x', salt, 8, { N: 4 }).toString('hex'))
+    const notify = `async notify() {
+      const { scrypt, scryptSync } = await import('node:crypto')
+      const key = await new Promise(done => scrypt('x', 'a', 8, { N: 4 }, (_, key) => done(key)))
+      if (key.toString('hex') + scryptSync('x', 'b', 8, { N: 4 }).toString('hex') !== '${first}${second}') throw new Error('wrong')
+      key.fill(0)
+    }`
+    expect(await check('tasks()', `tasks({ ${notify} })`)).toMatchObject({ kind: 'pass' })
   })
 
   it('has no verdict if the new release ends its process', async () => {
