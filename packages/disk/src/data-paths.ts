@@ -58,6 +58,8 @@ export function dataPaths(directory: string) {
     history: join(root, 'history.json'),
     /** The events that were passed to the operator's `notify` command, or still wait to be passed to it. */
     events: join(root, 'events.json'),
+    /** The routes that logged-in callers have read, without credentials. The replay checks that they still refuse strangers. */
+    privateRoutes: join(root, 'private-routes.json'),
     log: join(root, 'log'),
     audit: join(root, 'audit'),
     /** The list of host processes that may still be running. */

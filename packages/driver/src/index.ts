@@ -53,6 +53,7 @@ export {
   type SampledRead
 } from './replay/response-summary.js'
 export { type ReadRequestBaseline } from './replay/differences.js'
+export { addExposedRoutesToResult, recordRefusals, type Refusals, type StrangerRead } from './replay/refusals.js'
 export {
   addOmittedRoutesToResult,
   createReadSender,
@@ -60,6 +61,7 @@ export {
   reclassifyLockOutIfTokensExpired,
   recordReplayBaselines,
   replayReads,
+  type ReplayTiming,
   runReplayPass
 } from './replay/replay.js'
 export { RouteTable, toRoutePattern } from './routes.js'

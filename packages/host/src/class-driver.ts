@@ -64,7 +64,8 @@ export class ClassDriver extends HostManager implements Driver {
     if (!result.ok || !replays || serving === undefined) return result
     // Skip the queries of later versions, because a fault in a later version's simulation object must not stop this version.
     const queries = sample?.reads().filter(each => each.revision <= plan.object.revision) ?? []
-    return replayQueriesAndExtendReport({ ...init, peer, members, serving, queries }, result.report)
+    const strangers = sample?.strangers()
+    return replayQueriesAndExtendReport({ ...init, peer, members, serving, queries, strangers }, result.report)
   }
 
   probe(probe: ProbeEffect, signal: AbortSignal): Promise<ProbeOutcome> {

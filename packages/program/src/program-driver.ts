@@ -29,6 +29,7 @@ import {
   type ProbeEffect,
   type RunningExec,
   type SampledRead,
+  type StrangerRead,
   type ServedHostPlan,
   type ServiceExit,
   type StateRehearsalRequest,
@@ -74,6 +75,8 @@ export interface ProgramDriverInit extends Omit<StateRecordLocation, 'stateDirec
   readonly dataProblem?: () => string | undefined
   /** Returns the recent reads that a rehearsal replays. Absent if the operator has disabled the replay. */
   readonly sample?: (() => readonly SampledRead[]) | undefined
+  /** Returns the requests with which a rehearsal checks that private routes still refuse strangers. */
+  readonly strangers?: (() => readonly StrangerRead[]) | undefined
   readonly onExit: (exit: ServiceExit) => void
   /** Called when a first start has ended. This happens once for each switch whose result has `isMigrating`. */
   readonly onFirstStart?: (version: number, outcome: FirstStartOutcome) => void

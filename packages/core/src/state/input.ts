@@ -130,7 +130,7 @@ export type CoreEvent =
       readonly version: number
       readonly outcome: 'finished' | 'interrupted' | 'stopped'
     }
-  /** For the first time since its start, the peer has recorded a query to its class, which a rehearsal can replay. */
+  /** The peer has a query of its class that a rehearsal can replay: the first since its start, or a stored one. */
   | { readonly fact: 'querySampled' }
   /** The program has failed its regular `ready` check. */
   | { readonly fact: 'programUnready' }

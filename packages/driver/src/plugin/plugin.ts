@@ -10,6 +10,7 @@ import type { Launcher, LauncherInit, RunningCommand, SharedNamespaces, Terminal
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { SetAsideData } from '@instar/simulator-runtime/peer'
 import type { Driver, IsolatedHost, ServiceExit } from '../driver.js'
+import type { StrangerRead } from '../replay/refusals.js'
 import type { SampledRead } from '../replay/response-summary.js'
 import type { BoundEndpoint, ProgramNetworkFields } from './endpoints.js'
 import type { MemberListProvider } from './members.js'
@@ -62,6 +63,8 @@ export interface DriverContext extends Omit<LauncherInit, 'directory'> {
   readonly dataProblem: () => string | undefined
   /** Returns the recent reads that a rehearsal replays. Absent if the operator has disabled the replay. */
   readonly sample: (() => readonly SampledRead[]) | undefined
+  /** Returns a stranger's request for each route that a logged-in caller has read, also before the peer's last start. */
+  readonly strangers: (() => readonly StrangerRead[]) | undefined
   readonly onExit: (exit: ServiceExit) => void
   readonly onStatusChange: () => void
   readonly wallMs: () => number

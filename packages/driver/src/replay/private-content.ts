@@ -23,13 +23,24 @@ export interface PrivateContent {
  */
 const harmlessRoute = /\/(locales?|i18n|lang)\/|\/(manifest\.json|robots\.txt|version|healthz?|ping)$|\.webmanifest$/
 
-/** Returns the private content of each read that has some. */
-export function findPrivateContent(baselines: readonly ReadRequestBaseline[]): PrivateContent[] {
+/** Whether a good release may open this route to strangers without a word. */
+export function isHarmlessRoute(route: string): boolean {
+  return harmlessRoute.test(route)
+}
+
+/** Returns the checksums of the phrases that the running release has shown to anonymous callers. */
+export function listPublicPhrases(baselines: readonly ReadRequestBaseline[]): Set<number> {
   const open = new Set<number>()
   for (const { read, stranger, old } of baselines) {
     const shown = stranger ?? (read.isAuthenticated === true ? undefined : old[0])
     for (const phrase of shown?.content?.phrases ?? []) open.add(phrase)
   }
+  return open
+}
+
+/** Returns the private content of each read that has some. */
+export function findPrivateContent(baselines: readonly ReadRequestBaseline[]): PrivateContent[] {
+  const open = listPublicPhrases(baselines)
   const found = baselines.filter(mayBePrivate).flatMap(baseline => {
     const phrases = intersect(baseline.old.map(each => each.content?.phrases ?? [])).filter(each => !open.has(each))
     // If the page looks public, treat it as private only if one of its private phrases contains no digit. A phrase with digits may be a
@@ -71,7 +82,7 @@ function mayBePrivate(baseline: ReadRequestBaseline): boolean {
   if (stranger?.content === undefined || stranger.content.isCut) return false
   // An error or a rate limit does not show what an anonymous caller may see.
   if (stranger.status >= 500 || stranger.status === 429) return false
-  return pageKindOf(baseline) !== 'shell' && !harmlessRoute.test(read.route)
+  return pageKindOf(baseline) !== 'shell' && !isHarmlessRoute(read.route)
 }
 
 function pageKindOf({ old }: ReadRequestBaseline) {

@@ -141,14 +141,14 @@ async function queryRunningRelease(
 }
 
 /**
- * Runs the first pass at a running release that has just started on the copy. If most requests fail, they are retried after `settleMs`,
+ * Runs the first pass at a release that has just started on the copy. If most requests fail, they are retried after `settleMs`,
  * because some programs report ready before they have mounted their routes.
  */
-async function runPassAfterStart<Item>(
+export async function runPassAfterStart<Item, Result extends { readonly status: number }>(
   items: readonly Item[],
   pace: ReplayTiming,
-  ask: (item: Item, pass: ReplayPass) => Promise<ResponseSummary | undefined>
-): Promise<Map<Item, ResponseSummary>> {
+  ask: (item: Item, pass: ReplayPass) => Promise<Result | undefined>
+): Promise<Map<Item, Result>> {
   const first = await runReplayPass(items, pace, ask)
   const failed = items.filter(item => {
     const status = first.get(item)?.status ?? 0

@@ -76,7 +76,7 @@ export interface ResponseSummary {
 }
 
 /** Sends a sampled request. Resolves with undefined if the release does not respond in time. */
-export type SendSampledRead = (read: SampledRead) => Promise<ReplayResponse | undefined>
+export type SendSampledRead = (read: Pick<SampledRead, 'send'>) => Promise<ReplayResponse | undefined>
 
 const fieldsMax = 300
 const depthMax = 8
@@ -100,7 +100,18 @@ export async function sendAndSummarise(
 ): Promise<ResponseSummary> {
   const begunMs = performance.now()
   const response = await send(read)
-  const elapsedMs = performance.now() - begunMs
+  const summary = summariseResponse(response, performance.now() - begunMs)
+  if (response === undefined) return summary
+  const html = hasSuccessStatus(response) && isPage(response) ? response.body.toString() : ''
+  return {
+    ...summary,
+    missingAsset: await findMissingAsset(read, html, send, served),
+    breaksOff: isTruncatedHtml(html)
+  }
+}
+
+/** Summarises a response without checking a page's assets or its end. A missing response gets the status 0. */
+export function summariseResponse(response: ReplayResponse | undefined, elapsedMs: number): ResponseSummary {
   const fields = new Map<string, Set<string>>()
   if (response === undefined) return { status: 0, elapsedMs, bytes: 0, fields }
   const { status, body, isTranslated } = response
@@ -110,8 +121,6 @@ export async function sendAndSummarise(
   const isWebDav = value === undefined && status === 207
   addFields(fields, isWebDav ? [...(/HTTP\/1\.\d 2/.exec(body.toString()) ?? [])] : value, '', 0)
   const content = digestResponse(response, value)
-  const html = hasSuccessStatus(response) && isPage(response) ? body.toString() : ''
-  const missingAsset = await findMissingAsset(read, html, send, served)
   return {
     status,
     elapsedMs,
@@ -119,8 +128,6 @@ export async function sendAndSummarise(
     fields,
     content,
     result: response.isQueryResult === true ? digestQueryResult(value) : undefined,
-    missingAsset,
-    breaksOff: isTruncatedHtml(html),
     isTranslated
   }
 }

@@ -1,17 +1,26 @@
 // The sample of a class's recent queries, which a rehearsal replays. Their arguments and headers can be secrets, so the sample is never
-// stored, logged or shown.
+// stored, logged or shown. Only the table of private routes is stored.
 
 import { CallError, isAnonymousCaller, isHttpCaller } from '@instar/formats'
-import { RouteTable, type HostCallHeader, type ReadAnswer, type ReplayTarget, type SampledRead } from '@instar/driver'
+import {
+  RouteTable,
+  type HostCallHeader,
+  type ReadAnswer,
+  type ReplayTarget,
+  type SampledRead,
+  type StrangerRead
+} from '@instar/driver'
 import { fromRequestEnvelope, fromResultEnvelope, isQueryOffered, toRequestEnvelope } from '@instar/host'
-import { decodeValue } from '@instar/simulator-runtime/codec'
+import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import type { FacadeDescription, WatchedQueryResult } from '@instar/simulator-runtime/peer'
 import { credentialHeaderPattern, findHeaderValue, omitHeaders } from '../http/headers.js'
 import { toProblemResponse } from '../http/problem.js'
 import { toJsonText } from '../http/reply.js'
 import { createCallHeader } from '../http/route-request.js'
-import { sampleAgeMsMax, sampledRoutesMax, sampleRefreshIntervalMs } from './read-sample.js'
+import type { PrivateRouteTable } from './private-routes.js'
 import { listKeyHeaders, replayHostCallTimeoutMs } from './recorded-read.js'
+import { sampleAgeMsMax, sampledRoutesMax, sampleRefreshIntervalMs } from './sample-limits.js'
+import { type StrangerRequest, toStrangerCaller, toStrangerQuery } from './stranger-request.js'
 
 /**
  * The number of sampled calls per method. It is higher than the number per route of a program, because one method is called with many kinds
@@ -25,13 +34,15 @@ const noBytes = Buffer.alloc(0)
 export class RecentQuerySampler {
   readonly #methods = new RouteTable<RecordedQuery[]>(sampledRoutesMax)
   readonly #now: () => number
+  readonly #privateRoutes: PrivateRouteTable | undefined
   #onFirst: (() => void) | undefined
 
   /**
    * @param now returns monotonic milliseconds
    * @param onFirst runs when the sample gets its first query
    */
-  constructor(now: () => number, onFirst: () => void) {
+  constructor(now: () => number, onFirst: () => void, privateRoutes?: PrivateRouteTable) {
+    this.#privateRoutes = privateRoutes
     this.#now = now
     this.#onFirst = onFirst
   }
@@ -49,7 +60,10 @@ export class RecentQuerySampler {
     if (replaced !== undefined && atMs - replaced.atMs < sampleRefreshIntervalMs) return
     if (replaced !== undefined) sampled.splice(sampled.indexOf(replaced), 1)
     const hasHeaders = isHttpCaller(header.caller) && facades.some(each => each.usesHeaders)
-    sampled.unshift(new RecordedQuery(header, body, atMs, hasHeaders))
+    const query = new RecordedQuery(header, body, atMs, hasHeaders)
+    sampled.unshift(query)
+    if (query.hasCredentials)
+      this.#privateRoutes?.add(method, atMs, () => toStrangerQuery(method, header.caller, fromRequestEnvelope(body)[2]))
     this.#onFirst?.()
     this.#onFirst = undefined
   }
@@ -61,6 +75,30 @@ export class RecentQuerySampler {
       .flat()
       .filter(({ atMs }) => this.#now() - atMs < sampleAgeMsMax)
   }
+
+  /** Returns a stranger's query for each method that a caller has read with credentials in a header. */
+  strangers(): StrangerRead[] {
+    return (this.#privateRoutes?.list() ?? []).flatMap(each => ('args' in each ? toStrangerRead(each) : []))
+  }
+}
+
+/** The stored query belongs to no version. It goes to the newest contract that has its method and accepts its arguments. */
+function toStrangerRead(request: Extract<StrangerRequest, { args: unknown }>): StrangerRead {
+  const { route: method, args, isExact } = request
+  const body = toRequestEnvelope('GET', [], encodeValue(args))
+  async function send(target: ReplayTarget, signal: AbortSignal): Promise<ReadAnswer> {
+    const { facades = [], plan } = target.host ?? {}
+    let response: ReadAnswer = { status: 404, contentType: '', body: noBytes }
+    for (const { revision, className } of facades.toSorted((a, b) => b.revision - a.revision)) {
+      if (revision > (plan?.object.revision ?? 0) || !isQueryOffered(facades, revision, method)) continue
+      const call = createCallHeader({ version: revision, className }, method)
+      const query = new RecordedQuery({ ...call, revision, caller: toStrangerCaller(request) }, body, 0, false)
+      response = await query.send(target, signal)
+      if (response.status !== 400) break
+    }
+    return response
+  }
+  return { route: method, isExact, follow: () => undefined, send }
 }
 
 /**
@@ -95,6 +133,10 @@ class RecordedQuery implements SampledRead {
   get isAuthenticated(): boolean {
     const { caller } = this.#header
     return !isAnonymousCaller(caller) && !caller.startsWith('public:')
+  }
+
+  get hasCredentials(): boolean {
+    return this.#credentials.length > 0
   }
 
   isSameCall({ caller }: HostCallHeader, body: Uint8Array): boolean {

@@ -1,12 +1,16 @@
-// The sample of recent reads that a rehearsal replays. It holds live credentials, so it is never stored, logged or shown.
+// The sample of recent reads that a rehearsal replays. It holds live credentials, so it is never stored, logged or shown. Only
+// the table of private routes is stored.
 
 import type { IncomingHttpHeaders } from 'node:http'
-import { RouteTable, type SampledRead } from '@instar/driver'
+import { RouteTable, type SampledRead, type StrangerRead } from '@instar/driver'
 import type { AdmittedRequest } from '../http/admitted-request.js'
 import type { SuccessfulReadRequest } from '../http/delivery.js'
 import { neverForwardedHeaders } from '../http/headers.js'
 import { credentialHeaderPattern } from '../http/headers.js'
+import type { PrivateRouteTable } from './private-routes.js'
 import { RecordedRead } from './recorded-read.js'
+import { sampleAgeMsMax, sampledRoutesMax, sampleRefreshIntervalMs } from './sample-limits.js'
+import { hasCredentialParameter, toStrangerCaller, toStrangerRequest } from './stranger-request.js'
 
 interface SampleEntry {
   readonly read: SampledRead
@@ -14,11 +18,9 @@ interface SampleEntry {
   readonly atMs: number
 }
 
-export const sampledRoutesMax = 200
 const callersPerRouteMax = 2
-/** A newer request replaces a sampled one only after this time, so that sampling stays cheap on a busy route. */
-export const sampleRefreshIntervalMs = 1000
-export const sampleAgeMsMax = 7 * 86_400_000
+/** The address that a stranger's request names as its origin. It is reserved for documentation, so no program trusts it. */
+const strangerAddress = '192.0.2.1'
 
 /**
  * Static assets are not sampled, because their file names change with each release. The replay instead loads the assets that the new pages
@@ -47,9 +49,11 @@ const unsampledHeaders = new Set([
 export class RecentReadSampler {
   readonly #routes = new RouteTable<SampleEntry[]>(sampledRoutesMax)
   readonly #now: () => number
+  readonly #privateRoutes: PrivateRouteTable | undefined
 
   /** @param now returns monotonic milliseconds */
-  constructor(now: () => number) {
+  constructor(now: () => number, privateRoutes?: PrivateRouteTable) {
+    this.#privateRoutes = privateRoutes
     this.#now = now
   }
 
@@ -65,8 +69,24 @@ export class RecentReadSampler {
     if (replaced !== undefined) entries.splice(entries.indexOf(replaced), 1)
     const { caller } = request
     const sent = request.buildForwardedHeaders(selectDroppedHeaders(headers.authorization ?? url))
-    const read = new RecordedRead({ ...successfulRead, caller, credentials, verb, url, headers: sent })
-    entries.unshift({ read, credentials, atMs })
+    const recorded = { ...successfulRead, caller, credentials, verb, url, headers: sent }
+    entries.unshift({ read: new RecordedRead(recorded), credentials, atMs })
+    if (credentials !== caller || hasCredentialParameter(url))
+      this.#privateRoutes?.add(recorded.route, atMs, () => toStrangerRequest(recorded))
+  }
+
+  /** Returns a stranger's request for each route that a logged-in caller has read. It goes to the program itself, and to no translator. */
+  strangers(): StrangerRead[] {
+    return (this.#privateRoutes?.list() ?? []).flatMap(request => {
+      if (!('url' in request)) return []
+      const { route, verb, url, endpoint, isExact } = request
+      const caller = toStrangerCaller(request)
+      const origin = ['x-forwarded-for', strangerAddress, 'instar-caller', caller]
+      const headers = [...Object.entries(request.headers).flat(), ...origin]
+      const payload = verb === 'gRPC' ? { message: new Uint8Array() } : {}
+      const recorded = { route, revision: 0, endpoint, caller, credentials: '', verb, url, headers, ...payload }
+      return Object.assign(new RecordedRead(recorded), { isExact })
+    })
   }
 
   /** Returns the reads of the last seven days. They are in round-robin order over the routes, because a replay may run out of time. */

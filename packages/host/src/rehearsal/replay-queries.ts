@@ -5,20 +5,25 @@
 // errors of the rest of the rehearsal. So the replay runs separately, after the rehearsal and on its own copy. That copy contains the whole
 // state, because even correct code fails if entries are missing.
 
-import { createEmptyReplay, type ReplayResult, type RouteOmissionCause } from '@instar/core'
+import { createEmptyReplay, reasonsForSkippingReplay, type ReplayResult, type RouteOmissionCause } from '@instar/core'
 import { isBlockingFinding, type HostPlan } from '@instar/formats'
 import {
+  addExposedRoutesToResult,
   addOmittedRoutesToResult,
   defaultReplayTiming,
+  recordRefusals,
   recordReplayBaselines,
   RehearsalNotRunError,
   rehearseInScratchFolder,
   replayReads,
   type ReadRequestBaseline,
+  type Refusals,
   type ReplayTarget,
+  type ReplayTiming,
   type SampledRead,
   type StateRehearsalReport,
-  type StateRehearsalResult
+  type StateRehearsalResult,
+  type StrangerRead
 } from '@instar/driver'
 import { startCpuMeter } from '@instar/sandbox'
 import type { FacadeDescription } from '@instar/simulator-runtime/peer'
@@ -36,6 +41,8 @@ interface QueryReplayInit extends StateRehearsalInit {
   /** The plan of the serving host. */
   readonly serving: HostPlan
   readonly queries: readonly SampledRead[]
+  /** The queries with which the replay checks that private methods still refuse strangers. */
+  readonly strangers?: readonly StrangerRead[] | undefined
 }
 
 /**
@@ -68,8 +75,9 @@ export async function replayQueriesAndExtendReport(
   init: QueryReplayInit,
   report: StateRehearsalReport
 ): Promise<StateRehearsalResult> {
-  const { scratch, log, queries } = init
-  if (queries.length === 0 || report.replay?.findings.some(isBlockingFinding) === true) return { ok: true, report }
+  const { scratch, log, queries, strangers = [] } = init
+  if (queries.length + strangers.length === 0 || report.replay?.findings.some(isBlockingFinding) === true)
+    return { ok: true, report }
   const withReplay = (replay: ReplayResult): StateRehearsalReport => ({
     ...report,
     replay: { ...replay, sampled: queries.length, ...(report.replay && { entries: report.replay.reads }) }
@@ -96,35 +104,57 @@ export async function replayQueriesAndExtendReport(
 }
 
 async function replayOnCopy(init: QueryReplayInit, folder: string, isBackfilled: boolean): Promise<ReplayResult> {
-  const { serving, plan, queries, signal } = init
+  const { serving, queries, strangers = [], signal } = init
   const pace = { ...defaultReplayTiming, settleMs, signal }
   const copy = { folder, replayAtMs: Date.now() }
+  let refusals: Refusals = { refused: [], shown: new Set() }
   const onFreshCopy = async <T>(work: (target: ReplayTarget) => Promise<T>): Promise<T> => {
     await copyStateToFolder(folder, init)
     if (isBackfilled && (await withHostOnStateCopy(init, folder, host => host.backfill(signal))) === 0)
       throw new Error('the upgrade fills in no value')
     init.onProgress({ stage: 'replaying recent requests' })
-    return withMutedHost({ ...init, plan: serving }, copy, 'running', host => work(toReplayTarget(host)))
+    return withMutedHost({ ...init, plan: serving }, copy, 'running', async host => {
+      const result = await work(toReplayTarget(host))
+      if (!isBackfilled) refusals = await recordRefusals(strangers, toReplayTarget(host), pace)
+      return result
+    })
   }
   const causes = new Map<SampledRead, RouteOmissionCause>()
   const baselines = await recordReplayBaselines(queries, onFreshCopy, pace, (read, cause) => causes.set(read, cause))
-  if (baselines.length === 0)
-    throw new EmptyReplayError('inapplicable', 'the running release answers no recent query well on the copy')
+  const whyEmpty =
+    queries.length === 0
+      ? reasonsForSkippingReplay.noQuery
+      : 'the running release answers no recent query well on the copy'
+  if (baselines.length + refusals.refused.length === 0) throw new EmptyReplayError('inapplicable', whyEmpty)
   return withMutedHost(init, copy, 'new', async host => {
-    // Skip the queries that the new release does not offer. An upgrade may disallow a method or stop serving a version, and its signers
-    // have approved that.
-    const offered = baselines.filter(({ read }) => isQueryOffered(host.facades, read.revision, read.route))
-    if (offered.length === 0)
-      return createEmptyReplay('inapplicable', 'the new release offers none of the recent queries')
-    for (const each of baselines) if (!offered.includes(each)) causes.set(each.read, 'unshared')
-    const replay = await replayReads(
-      await markPreservedResults(init, host, offered),
-      toReplayTarget(host),
-      pace,
-      plan.object.revision !== serving.object.revision
-    )
-    return addOmittedRoutesToResult(replay, causes)
+    const replay =
+      baselines.length === 0
+        ? createEmptyReplay('inapplicable', whyEmpty)
+        : await compareQueries(init, host, baselines, causes, pace)
+    return addExposedRoutesToResult(replay, refusals, baselines, toReplayTarget(host), pace)
   })
+}
+
+async function compareQueries(
+  init: QueryReplayInit,
+  host: HostProcess,
+  baselines: readonly ReadRequestBaseline[],
+  causes: Map<SampledRead, RouteOmissionCause>,
+  pace: ReplayTiming
+): Promise<ReplayResult> {
+  // Skip the queries that the new release does not offer. An upgrade may disallow a method or stop serving a version, and its signers have
+  // approved that.
+  const offered = baselines.filter(({ read }) => isQueryOffered(host.facades, read.revision, read.route))
+  if (offered.length === 0)
+    return createEmptyReplay('inapplicable', 'the new release offers none of the recent queries')
+  for (const each of baselines) if (!offered.includes(each)) causes.set(each.read, 'unshared')
+  const replay = await replayReads(
+    await markPreservedResults(init, host, offered),
+    toReplayTarget(host),
+    pace,
+    init.plan.object.revision !== init.serving.object.revision
+  )
+  return addOmittedRoutesToResult(replay, causes)
 }
 
 /**

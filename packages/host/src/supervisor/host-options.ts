@@ -1,6 +1,6 @@
 import { omitUndefined, type CallError, type HostPlan } from '@instar/formats'
 import type { ScratchFolderManager } from '@instar/disk'
-import type { CallHealthMonitor, HostCallHeader, SampledRead, ServiceExit } from '@instar/driver'
+import type { CallHealthMonitor, HostCallHeader, SampledRead, ServiceExit, StrangerRead } from '@instar/driver'
 import type { CallHeader } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { FacadeDescription, OutgoingCall, SimulationObjectFailure } from '@instar/simulator-runtime/peer'
@@ -48,6 +48,7 @@ export interface HostManagerInit extends SharedHostInit {
     | {
         add(header: HostCallHeader, body: Uint8Array, facades: readonly FacadeDescription[]): void
         reads(): readonly SampledRead[]
+        strangers(): readonly StrangerRead[]
       }
     | undefined
   readonly queue?: Partial<CallQueueLimits>

@@ -17,7 +17,7 @@ type SharedDriverInit = Pick<
 /** Creates the driver for programs, and the combined `driver`, which delegates to the driver of the service that the peer runs. */
 export function createDrivers(foundation: PeerFoundation, shared: SharedDriverInit) {
   const { config, serviceConfig, directory, log, events, input, sandbox, whyNoSandbox, keys } = foundation
-  const sample = config.replay ? new RecentReadSampler(monoMs) : undefined
+  const sample = config.replay ? new RecentReadSampler(monoMs, foundation.privateRoutes.table) : undefined
   const programs =
     foundation.programDriver?.createDriver({
       ...shared,
@@ -33,6 +33,7 @@ export function createDrivers(foundation: PeerFoundation, shared: SharedDriverIn
       state: () => foundation.engine.state,
       config: () => serviceConfig.values,
       sample: sample && (() => sample.reads()),
+      strangers: sample && (() => sample.strangers()),
       onStatusChange: () => events.emit('statusChanged'),
       onExit: exit => {
         const { plan, cause, crash } = exit
@@ -87,9 +88,9 @@ function createAbsentDriver(
  * Creates the sampler that records a class's recent queries, so that rehearsals can replay them. Returns undefined under `instar dev`,
  * where the author changes responses on purpose and should not have to wait for a replay.
  */
-export function createQuerySampler({ config, input }: PeerFoundation): RecentQuerySampler | undefined {
+export function createQuerySampler({ config, input, privateRoutes }: PeerFoundation): RecentQuerySampler | undefined {
   if (!config.replay || config.dev !== undefined) return undefined
-  return new RecentQuerySampler(monoMs, () => input({ fact: 'querySampled' }))
+  return new RecentQuerySampler(monoMs, () => input({ fact: 'querySampled' }), privateRoutes.table)
 }
 
 function createDelegatingDriver(classes: Driver, programs: Driver): Driver {

@@ -10,6 +10,7 @@ import type { FaultInjector } from '../engine/faults.js'
 import type { GenesisSeed } from '../storage/genesis-seed.js'
 import { ServiceConfigFile } from '../operator/settings/config-file.js'
 import type { Journal } from '../storage/journal.js'
+import { PrivateRoutesFile } from '../storage/private-routes-file.js'
 import { monoMs, sampleClocks, wallMs } from '../clock.js'
 import { toCoreConfig } from './core-config.js'
 import type { PeerConfiguration, PeerOptions } from '../operator/settings/options.js'
@@ -39,6 +40,8 @@ export async function createPeerFoundation(init: PeerComponentsInit) {
   const { config, seed, directory, journal, log, faults } = init
   const { identity, store, audit } = directory
   const serviceConfig = await ServiceConfigFile.open(directory.paths.serviceConfig)
+  const privateRoutes = new PrivateRoutesFile(directory.paths.privateRoutes, log, monoMs)
+  await (config.replay ? privateRoutes.load() : privateRoutes.discard())
   const events = new PeerEvents()
   const refusals = new RejectionCounter({
     log,
@@ -82,7 +85,16 @@ export async function createPeerFoundation(init: PeerComponentsInit) {
     ...omitUndefined({ faults })
   })
   for (const event of ['moved', 'unreachable'] as const) overlay.on(event, () => events.emit('statusChanged'))
-  return { ...init, serviceConfig, events, refusals, overlay, engine, input: (fact: CoreEvent) => engine.input(fact) }
+  return {
+    ...init,
+    serviceConfig,
+    privateRoutes,
+    events,
+    refusals,
+    overlay,
+    engine,
+    input: (fact: CoreEvent) => engine.input(fact)
+  }
 }
 
 /** Selects the journal entries that also go to the audit log: changes of the operator's policy. */

@@ -121,6 +121,7 @@ function createHostProcessComponents(
     events.emit('membersChanged')
   })
   const { memberCalls, connectMembers } = createProxyForMemberCalls(foundation, members, health)
+  const querySample = createQuerySampler(foundation)
   const host: ClassDriver = new ClassDriver({
     ...shared,
     checkTables: (signal, restFactor) => stateTables.checkNewTables(signal, restFactor),
@@ -140,7 +141,7 @@ function createHostProcessComponents(
     onException,
     onFault: fault => events.emit('fault', fault),
     dev: config.dev,
-    sample: createQuerySampler(foundation),
+    sample: querySample,
     watch: config.timing,
     queue: config.queue,
     record: hostRecord,
@@ -234,6 +235,7 @@ function createHostProcessComponents(
     hostStats,
     spentHost,
     outages,
+    querySample,
     members,
     memberCalls,
     connectMembers,

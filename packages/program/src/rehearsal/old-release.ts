@@ -6,8 +6,10 @@ import {
   addOmittedRoutesToResult,
   defaultReplayTiming,
   reclassifyLockOutIfTokensExpired,
+  recordRefusals,
   recordReplayBaselines,
   type ReadRequestBaseline,
+  type Refusals,
   type ReplayTarget,
   type SampledRead
 } from '@instar/driver'
@@ -30,7 +32,9 @@ export interface OldReleaseBaseline {
    * say why the replay does not apply.
    */
   readonly baselines: readonly ReadRequestBaseline[]
-  readonly replay?: ReplayResult
+  readonly replay?: ReplayResult | undefined
+  /** Set if the old release refuses strangers at some routes. That is known even without sampled reads. */
+  readonly refusals?: Refusals | undefined
   /**
    * Completes the result of the new release's replay. It adds the routes that the replay skipped. If the new release rejected some callers,
    * it also checks whether the old release now rejects them too, which means that their tokens have expired.
@@ -65,10 +69,11 @@ async function recordResponses(init: RehearsalContext): Promise<OldReleaseBaseli
   const plan = { ...serving.plan, future: [], steps: [], rollBack: undefined }
   const all = init.sample?.()
   if (all === undefined) return withoutReplay(reasonsForSkippingReplay.setting)
-  if (all.length === 0) return withoutReplay(reasonsForSkippingReplay.noSample)
   // Leave out reads that went to a future translator, because the rehearsal's copy lacks that translator's state.
   const sample = all.filter(each => each.revision <= plan.object.revision)
-  if (sample.length === 0) return withoutReplay('all recent reads went to a future translator')
+  const strangers = init.strangers?.() ?? []
+  const whyEmpty = all.length === 0 ? reasonsForSkippingReplay.noSample : 'all recent reads went to a future translator'
+  if (sample.length + strangers.length === 0) return withoutReplay(whyEmpty)
   if (!mayRunOldReleaseOnCopy(init)) return withoutReplay('the running release must not run on a copy')
 
   init.onProgress({ stage: 'replaying recent requests' })
@@ -87,9 +92,15 @@ async function recordResponses(init: RehearsalContext): Promise<OldReleaseBaseli
   const causes = new Map<SampledRead, RouteOmissionCause>(
     all.filter(each => !sample.includes(each)).map(each => [each, 'unshared'])
   )
-  const learning = recordReplayBaselines(sample, onCopy(init.counts !== undefined), pace, (read, cause) =>
-    causes.set(read, cause)
-  )
+  let refusals: Refusals | undefined
+  // The strangers come last, because a program may ban a caller after rejected requests.
+  const withRefusals = <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean): Promise<T> =>
+    onCopy(init.counts !== undefined)(async target => {
+      const result = await work(target)
+      refusals = await recordRefusals(strangers, target, pace)
+      return result
+    }, isFresh)
+  const learning = recordReplayBaselines(sample, withRefusals, pace, (read, cause) => causes.set(read, cause))
   const baselines = await ignoreReleaseFailure(init, learning)
   if (baselines === undefined)
     return { ...withoutReplay('the running release does not start on the copy'), isCopyUsed: true }
@@ -103,9 +114,9 @@ async function recordResponses(init: RehearsalContext): Promise<OldReleaseBaseli
     )
     return addOmittedRoutesToResult({ ...(confirmed ?? replay), sampled: sample.length }, causes)
   }
-  const found =
-    baselines.length > 0 ? { baselines } : withoutReplay('the running release answers no recent read well on the copy')
-  return { ...found, complete, observed, isCopyUsed: true }
+  const why = sample.length === 0 ? whyEmpty : 'the running release answers no recent read well on the copy'
+  const found = baselines.length > 0 ? { baselines } : withoutReplay(why)
+  return { ...found, refusals: refusals?.refused.length ? refusals : undefined, complete, observed, isCopyUsed: true }
 }
 
 function withoutReplay(why: string): OldReleaseBaseline {

@@ -14,6 +14,7 @@ import {
   RehearsalNotRunError,
   type RunWithIsolatedHost,
   type SampledRead,
+  type StrangerRead,
   type ServedHostPlan,
   type StateRehearsalRequest
 } from '@instar/driver'
@@ -46,6 +47,8 @@ export interface ProgramRehearsalInit extends StateRehearsalRequest {
   readonly visit: RunWithIsolatedHost
   /** Returns the recent read requests that the rehearsal replays. Absent if the operator has switched the replay off. */
   readonly sample?: (() => readonly SampledRead[]) | undefined
+  /** Returns the requests with which a rehearsal checks that private routes still refuse strangers. */
+  readonly strangers?: (() => readonly StrangerRead[]) | undefined
   readonly log: Logger
 }
 

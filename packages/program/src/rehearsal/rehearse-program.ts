@@ -21,6 +21,7 @@ import {
 } from '@instar/formats'
 import { ScratchFolderManager } from '@instar/disk'
 import {
+  addExposedRoutesToResult,
   defaultReplayTiming,
   isUpgradeAtFault,
   rehearseInScratchFolder,
@@ -246,7 +247,8 @@ async function upgradeUnlessInconclusive(
     // the old release would finish that work.
     if (learned.isCopyUsed) {
       assertNoCopyBlocker(await recreateRehearsalCopy(init))
-      return upgradeUnlessInconclusive(init, { baselines: learned.baselines })
+      const { baselines, replay, refusals } = learned
+      return upgradeUnlessInconclusive(init, { baselines, replay, refusals })
     }
     if (!init.launcher.isMuted()) return attributeFailureToIsolation(init, thrown)
     // Once a replay has run, the program's output is muted, because it could contain credentials (R23). So retry without the replay, to see
@@ -297,16 +299,14 @@ async function attributeFailureToIsolation(init: RehearsalContext, thrown: unkno
   return inconclusive('writesOutside', "the new version fails without the machine's sockets and named pipes", message)
 }
 
-async function upgradeCopy(
-  init: RehearsalContext,
-  { baselines, observed }: OldReleaseBaseline
-): Promise<RehearsalOutcome> {
+async function upgradeCopy(init: RehearsalContext, learned: OldReleaseBaseline): Promise<RehearsalOutcome> {
+  const { observed } = learned
   const { plan, back, serving, stateDirectory, signal } = init
   const runner = createRehearsalRunner(init)
   const run = async (
     plan: HostPlan,
     meta?: StateMeta,
-    replayed: readonly ReadRequestBaseline[] = [],
+    replayed: OldReleaseBaseline = { baselines: [] },
     counts?: DataCountRequest
   ) => {
     const [clock, begunMs] = [new SwitchStageTimer(), performance.now()]
@@ -333,7 +333,7 @@ async function upgradeCopy(
   init.onProgress({ stage: 'rehearsing' })
   const before = await measureCopyDiskUsage(runner.environment)
   await runner.activateStateFiles({ space: serving.meta.spaces.object }, signal)
-  const { pauseMs, stagesMs, replay, portWaitMs, next } = await run(plan, serving.meta, baselines, init.counts)
+  const { pauseMs, stagesMs, replay, portWaitMs, next } = await run(plan, serving.meta, learned, init.counts)
   const { transformed = 0, transforming = transformed } = stagesMs
   const sizes = {
     bytesAfter: await measureCopiedDataBytes(runner.environment),
@@ -355,16 +355,18 @@ async function upgradeCopy(
 async function replayOnNewRelease(
   init: RehearsalContext,
   runner: ProgramRunner,
-  baselines: readonly ReadRequestBaseline[]
+  { baselines, refusals, replay: empty }: OldReleaseBaseline
 ): Promise<ReplayResult | undefined> {
   const { plan, serving, signal } = init
-  if (baselines.length === 0) return undefined
+  if (baselines.length === 0 && refusals === undefined) return undefined
   init.onProgress({ stage: 'replaying recent requests' })
   const hasNewContract = plan.object.revision !== serving.plan.object.revision
   const reads = baselines.map(each => each.read)
-  return withReplayTarget(init, runner, plan, reads, target =>
-    replayReads(baselines, target, { ...defaultReplayTiming, signal }, hasNewContract)
-  )
+  const pace = { ...defaultReplayTiming, signal }
+  return withReplayTarget(init, runner, plan, reads, async target => {
+    const replay = empty ?? (await replayReads(baselines, target, pace, hasNewContract))
+    return refusals === undefined ? replay : addExposedRoutesToResult(replay, refusals, baselines, target, pace)
+  })
 }
 
 /** Starts the running version's program in isolation. Returns why it fails there, for example because it needs the network. */
