@@ -1,20 +1,15 @@
 import {
   type FailedCall,
-  findClassUpgrade,
-  formatDuration,
   isIntroducedPhase,
   isIntroducingOrAwaitingUpgrade,
   isSwitchingPhase,
   type Reason
 } from '@instar/formats'
 import { crashesToFailTrial, evaluateHealth } from '../health/evaluate-health.js'
-import type { Now } from '../now.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { resolveTrialHealthPolicy } from '../state/policy.js'
-import { setPhase, wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
-import { listVersionsSupersededBy } from '../state/upgrade-path.js'
-import type { Wait } from '../state/wait.js'
-import { findOutageWait, isServing, servingMs } from './serving-clock.js'
+import { setPhase, type StepContext } from '../state/step-context.js'
+import { servingMs } from './serving-clock.js'
 
 // Monitors the simulation object of a new version, from its loading until the upgrade. The health rules are the same as in the trial. If
 // the version fails, the host unloads it.
@@ -28,42 +23,6 @@ export function evaluateLoadedSimulations(context: StepContext): void {
 function evaluateSimulation(context: StepContext, { version, probation }: VersionProgress): void {
   const cause = evaluateHealth(probation, resolveTrialHealthPolicy(context.state, version))
   if (cause !== undefined) failIntroduction(context, version, cause)
-}
-
-/** Returns why a version's probation has not ended. Its time passes only while the peer can serve. */
-export function findProbationWait(state: PeerState, progress: VersionProgress, now: Now): Wait | undefined {
-  const isOver = !isProbationExtended(progress) && computeProbationLeftMs(state, progress, now) <= 0
-  if (isOver && state.host.status === 'up') return undefined
-  const reason = `watching the new code for crashes for ${formatDuration(probationMsOf(state, progress))}`
-  const outage = isRepairDuringOutage(state, progress) ? undefined : findOutageWait(state, now, 'probation')
-  return outage ?? { code: 'probation', reason }
-}
-
-export function wakeAtEndOfProbation(context: StepContext, progress: VersionProgress): void {
-  const { state, now } = context
-  const leftMs = computeProbationLeftMs(state, progress, now)
-  if (leftMs > 0 && (isServing(state) || isRepairDuringOutage(state, progress)))
-    wakeAtMonotonicTime(context, now.monoMs + leftMs)
-}
-
-function computeProbationLeftMs(state: PeerState, progress: VersionProgress, now: Now): number {
-  const { outageMonoMs } = state.downtime
-  const outageMs = isRepairDuringOutage(state, progress) ? now.monoMs - Math.max(outageMonoMs, state.host.upMonoMs) : 0
-  return progress.stableSinceMs + probationMsOf(state, progress) - servingMs(state, now) - outageMs
-}
-
-function probationMsOf({ log, lineage }: PeerState, { version }: VersionProgress): number {
-  return (lineage && findClassUpgrade(log, lineage, version))?.probationMs ?? 0
-}
-
-/** A failed probe extends the probation, until a later probe succeeds or so many probes have failed that the version fails. */
-function isProbationExtended({ probation, missedProbation }: VersionProgress): boolean {
-  return probation.probes.missed > 0 && !probation.missedBefore && !missedProbation
-}
-
-/** A repair does not wait for the end of an outage, because the version that it replaces may be the cause. Its probation goes on. */
-function isRepairDuringOutage(state: PeerState, { version }: VersionProgress): boolean {
-  return state.host.status === 'up' && !isServing(state) && listVersionsSupersededBy(state, version).length > 0
 }
 
 export function failIntroduction(context: StepContext, version: number, cause: Reason): void {

@@ -8,21 +8,14 @@
 // - A database of the program on trial does not respond.
 // - The peer's process is suspended.
 
-import { embedReasonInSentence, type ReasonOrText } from '@instar/formats'
-import type { TrialMonitor } from '../health/evaluate-health.js'
 import type { Now } from '../now.js'
 import type { ReportedOutage } from '../state/input.js'
 import type { PeerState } from '../state/state.js'
 import { wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
-import type { Wait } from '../state/wait.js'
-import { createHostDownWait } from './supervise.js'
-
-/** An outage needs a person only after this time. A shorter one is probably a restart, which ends by itself. */
-const outageMsMax = 60_000
 
 /** Whether the serving clock runs. */
 export function isServing(state: Readonly<PeerState>): boolean {
-  const trial = trialOf(state)
+  const trial = state.versions.get(state.running)?.trial
   return (
     state.host.status === 'up' &&
     // Other peers cannot call while the roster is being loaded.
@@ -61,31 +54,4 @@ export function wakeAtServingTime(context: StepContext, atMs: number): void {
   const { state, now } = context
   const leftMs = atMs - servingMs(state, now)
   if (leftMs > 0 && isServing(state)) wakeAtMonotonicTime(context, now.monoMs + leftMs)
-}
-
-/** Returns why the serving clock stands still, as the wait of a trial or a probation. Returns undefined while it runs. */
-export function findOutageWait(state: PeerState, now: Now, period: 'trial' | 'probation'): Wait | undefined {
-  const { reported, outageMonoMs } = state.downtime
-  const endsByItself = now.monoMs - outageMonoMs <= outageMsMax
-  const frame = (clause: string): string => `its ${period} waits until the peer can serve: ${clause}`
-  const explain = (cause: ReasonOrText): ReasonOrText => embedReasonInSentence(cause, frame)
-  const { outage, databaseCheck } = trialOf(state) ?? {}
-  if (outage !== undefined) {
-    const reason =
-      outage.silent === undefined
-        ? 'the peer checks whether its databases answer'
-        : `it waits for its database ${outage.silent}, which does not answer; its trial then begins afresh`
-    return { code: 'database', reason, cause: outage.silent, endsByItself }
-  }
-  if (state.host.status !== 'up') return createHostDownWait(state, error => frame(`the host process is down: ${error}`))
-  if (reported?.isPlanned === true) return { code: 'host', reason: explain(reported.cause) }
-  const silent = databaseCheck?.silent
-  const cause = reported?.cause ?? (silent === undefined ? undefined : `its database ${silent} does not answer`)
-  return cause === undefined
-    ? undefined
-    : { code: 'outage', reason: explain(cause), cause: explain(cause), endsByItself }
-}
-
-function trialOf({ versions, running }: Readonly<PeerState>): TrialMonitor | undefined {
-  return versions.get(running)?.trial
 }

@@ -37,12 +37,11 @@ import { findUnrunnableVersion, findUnrunnableWait, listRequiredBundles } from '
 import { rollbackTargetOf } from '../../state/history.js'
 import {
   failIntroduction,
-  findProbationWait,
   isSimulationDisabled,
   isSimulationUnloaded,
-  maybeReloadSimulation,
-  wakeAtEndOfProbation
+  maybeReloadSimulation
 } from '../../hosting/probation.js'
+import { findProbationWait, wakeAtEndOfProbation } from '../../hosting/probation-clock.js'
 import type { LoadOutcome } from '../../state/input.js'
 import { maybeMeasureMachineResources, recheckResourceShortage, requireResources } from './preflight.js'
 import { createHostDownWait, mustUpgradeDirectly } from '../../hosting/supervise.js'

@@ -1,7 +1,8 @@
 // All durations of a trial are measured on the serving clock (§15): its minimum duration, its wait for calls, and its timeout.
 
 import { wasPreviousVersionInCrashLoop } from '../../health/evaluate-health.js'
-import { findOutageWait, servingMs, wakeAtServingTime } from '../../hosting/serving-clock.js'
+import { findOutageWait } from '../../hosting/outage-wait.js'
+import { servingMs, wakeAtServingTime } from '../../hosting/serving-clock.js'
 import type { Now } from '../../now.js'
 import { findRollOutSettings, resolveHealthPolicyForVersionOrUpdate } from '../../state/roll-out-settings.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'

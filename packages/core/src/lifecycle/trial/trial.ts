@@ -44,7 +44,7 @@ import {
   rollsBackAutomatically
 } from './rollback.js'
 import { acceptFailingRoute, countInconclusiveTime } from './health-signals.js'
-import { findOutageWait } from '../../hosting/serving-clock.js'
+import { findOutageWait } from '../../hosting/outage-wait.js'
 import { findTrialOutageWait, stableMsOf, trialClockMs, wakeAtTrialTime } from './trial-clock.js'
 import { toWaitOfOtherStep, type Wait } from '../../state/wait.js'
 
