@@ -145,3 +145,37 @@ it('stops a conversion that hides records from a recent query, unless it declare
 
   await author.succeed(`release declares.ts --no-check ${quickReleaseOptions}`)
 })
+
+const items = `
+import { change, collection, command, defineClass, defineContract, defineUpgrade, query } from '@instar/simulator-runtime'
+import * as z from 'zod'
+const [text, texts] = [z.string(), z.array(z.string())]
+const contract = defineContract('Items', { add: command(z.tuple([text]), z.void()), search: query(z.tuple([text]), texts) })
+const define = (Item, indexes) => defineClass(contract, class {
+  constructor(ctx) { this.items = ctx.collections.items }
+  add(title) { return this.items.put(title, { title }) }
+  async search(word) { return indexes ? this.items.index('byWord').keys({ prefix: [word] }).all() : [] }
+}, { collections: { items: collection(text, Item, { indexes: indexes ?? {} }) } })
+const [Old, New] = [z.object({ title: text, words: texts.default([]) }), z.object({ title: text, words: texts })]
+export const [first, second] = [define(z.object({ title: text })), define(Old, { byWord: ['words[]'] })]
+const changes = [change(Old, New, { up: ({ title }) => ({ words: title.split(' ') }), down: ({ words }) => ({ words }) })]
+export const backfill = () => defineUpgrade({ from: second, to: define(New, { byWord: ['words[]'] }), changes })`
+
+it('commits a backfill that changes the result of a recent query, without a declaration', async () => {
+  const module = (code: string): string => `import * as items from './items.ts'\nexport default items.${code}`
+  const author = await AuthorWorkspace.with({
+    'items.ts': items,
+    'first.ts': module('first'),
+    'second.ts': module('second'),
+    'backfill.ts': module('backfill()')
+  })
+  const [peer] = await author.start('--class first.ts', 1)
+  await peer.until('serves', ({ served }) => served !== undefined)
+  await peer.control.call({ method: 'add', args: ['two words'], version: 1, timeoutMs: 20_000 })
+  await author.succeed(`release second.ts --no-check ${quickReleaseOptions}`)
+  expect(await fetchJson(peer, '/search', ['two'])).toEqual([])
+
+  await author.succeed(`release backfill.ts --no-check ${quickReleaseOptions}`)
+  expect((await peer.status()).replay).toMatchObject({ version: 3, reads: 1, findings: [] })
+  expect(await fetchJson(peer, '/search', ['two'])).toEqual(['two words'])
+})

@@ -63,6 +63,8 @@ export interface SwitchStageDetail {
   readonly startsBeside?: true
   /** Set when a migration begins whose steps can write data that the snapshot does not cover. */
   readonly writesOutside?: true
+  /** Set while the rehearsal of a class counts its data. */
+  readonly isCounting?: true
   readonly transform?: { readonly to: number; readonly done?: number; readonly total?: number }
 }
 

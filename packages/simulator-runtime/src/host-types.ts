@@ -198,6 +198,8 @@ export type HostStartupProgress =
   | { readonly stage: 'opened' }
   | { readonly stage: 'transforming'; readonly to: number; readonly done: number; readonly total?: number }
   | { readonly stage: 'transformed'; readonly to: number }
+  /** Only a rehearsal counts the data. It repeats this report for as long as the count makes progress. */
+  | { readonly stage: 'counting'; readonly to: number }
 
 /** The part of `AbortSignal` that the runtime uses. Creating a real one would cost as much as a short call. */
 interface MinimalAbortSignal {

@@ -310,7 +310,24 @@ export const handMadeIndex = {
   dropped: derive({ to: createClass(plain), drops: ['byOwner'] }, transitional)
 } satisfies Record<string, Release>
 
+const [Searchable, Searched] = [
+  Task.extend({ words: z.array(z.string()).default([]) }),
+  Task.extend({ words: z.array(z.string()) })
+]
+class SearchableTasks extends Tasks {
+  override save(id: unknown, task: Fields): Promise<void> {
+    return super.save(id, { ...task, words: [task['owner']] })
+  }
+}
+const searchable = createClass({ code: SearchableTasks, collections: { tasks: table(Searchable) } })
+const backfill = defineUpgrade({
+  from: searchable,
+  to: createClass({ code: SearchableTasks, collections: { tasks: table(Searched) } }),
+  changes: [change(Searchable, Searched, { up: ({ owner }) => ({ words: [owner] }), down: ({ words }) => ({ words }) })]
+})
+
 export const correctReleases: Readonly<Record<string, Release>> = {
+  'a backfill': { versions: [first, searchable, backfill] },
   'a patch with a new index': {
     versions: [
       first,

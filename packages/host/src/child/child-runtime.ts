@@ -50,7 +50,8 @@ export function buildRuntimeOptions(
     onProgress: (progress: HostStartupProgress) => {
       const { stage } = progress
       if (!isDue(stage === 'opened' ? stage : `${stage} ${progress.to}`)) return
-      onStage({ stage, detail: stage === 'opened' ? {} : { transform: progress } })
+      if (stage === 'counting') onStage({ stage: 'transformed', detail: { isCounting: true } })
+      else onStage({ stage, detail: stage === 'opened' ? {} : { transform: progress } })
     }
   }
 }

@@ -121,8 +121,11 @@ export function rehearseOnStateCopy(init: StateRehearsalInit): Promise<StateRehe
     const copyMs = await copyStateToFolder(folder, init)
     const sharedBytes = await measureFolderBytes(folder)
     onProgress({ stage: 'rehearsing' })
-    const onStage: SwitchOptions['onStage'] = (_, { transform }) =>
-      onProgress({ stage: 'rehearsing', ...omitUndefined({ done: transform?.done, total: transform?.total }) })
+    const onStage: SwitchOptions['onStage'] = (_, { transform, isCounting }) =>
+      onProgress({
+        stage: isCounting ? 'counting the data' : 'rehearsing',
+        ...omitUndefined({ done: transform?.done, total: transform?.total })
+      })
     const { before, after, replayed, ...run } = await withHostOnStateCopy({ ...init, signal }, folder, host =>
       host.rehearse({ signal, onStage }, init.counts)
     )

@@ -361,7 +361,7 @@ export class HostProcess {
   rehearse({ signal, onStage }: SwitchOptions, counts?: DataCountRequest): Promise<TransformRehearsalResult> {
     const { steps, limits } = this.#plan
     // The host enforces each transform's time limit itself. The timeout here is twice as long, to leave time for the author's checks and
-    // for reading all entries.
+    // for reading all entries. The count gets time for as long as it makes progress.
     const timeoutMs = Math.min(noTimeoutMs, this.#openMs + (2 * steps.length + 1) * limits.transformMs)
     return this.#control.request('rehearse', counts, {
       task: 'rehearse the transform',
@@ -369,6 +369,7 @@ export class HostProcess {
       late: 'TransformTimeout',
       ended: 'TransformFailed',
       signal,
+      restartsOnProgress: true,
       onProgress: ({ stage, detail }) => onStage?.(stage, detail)
     })
   }

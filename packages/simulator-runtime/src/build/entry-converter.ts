@@ -92,15 +92,16 @@ export class EntryConverter {
   }
 
   /**
-   * Yields the keys of the dropped entries under the prefix `source`. An entry is dropped if its conversion wrote nothing, and no other
+   * Yields the keys of the dropped entries under the prefix `source`, in ascending order. An entry is dropped if its conversion wrote nothing, and no other
    * entry's conversion read it. Flush the build's buffered writes before calling this.
    */
-  async *listDropped(db: StateDatabase, source: ByteKey): AsyncGenerator<ByteKey> {
+  async *listDropped(db: StateDatabase, source: ByteKey, onProgress: () => void): AsyncGenerator<ByteKey> {
     const { stateMapping } = this.#init
     const notes = `${stateMapping.notes}k!`
     const listsWrites = (note: Buffer | undefined): boolean => note !== undefined && note.toString() !== '[]'
     for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(notes + source))))
       for (const [noteKey, note] of part) {
+        onProgress()
         const key = noteKey.slice(notes.length)
         const readers = this.readersOf(key)
         if (listsWrites(note) || readers.size > (readers.has(key) ? 1 : 0)) continue
@@ -187,40 +188,10 @@ export class EntryConverter {
   }
 }
 
-/**
- * Yields the keys that {@link EntryConverter.listDropped} would yield after a conversion, but writes nothing. It calls the mapping twice
- * for each entry, so that it need not hold the skipped keys in memory. @throws the errors of the author's function, and the abort reason
- */
-export async function* listSkippedKeys(
-  mapping: StateMapping,
-  db: StateDatabase,
-  source: ByteKey,
-  signal: AbortSignal
-): AsyncGenerator<ByteKey> {
-  const readByOthers = new Set<ByteKey>()
-  async function* listKeysWithoutOutput(): AsyncGenerator<ByteKey> {
-    for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(source)))) {
-      signal.throwIfAborted()
-      for (const [key, value] of part) {
-        const written: ByteKey[] = []
-        const read = (other: ByteKey): Buffer | undefined => {
-          if (other !== key) readByOthers.add(other)
-          return db.getSync(byteKeyToBuffer(other))
-        }
-        const write = (each: ByteKey): void => void written.push(each)
-        await mapping.apply(key, value, { old: { ...forbiddenAccess, read }, made: { ...forbiddenAccess, write } })
-        if (written.length === 0) yield key
-      }
-    }
-  }
-  let isAnySkipped = false
-  for await (const key of listKeysWithoutOutput()) isAnySkipped ||= !readByOthers.has(key)
-  if (isAnySkipped) for await (const key of listKeysWithoutOutput()) if (!readByOthers.has(key)) yield key
-}
-
 const noReaders: ReadonlySet<ByteKey> = new Set()
 
-const forbiddenAccess: StateAccess = {
+/** The access of a mapping, which refuses everything. Each state of a mapping allows one operation on top of it. */
+export const forbiddenAccess: StateAccess = {
   read: () => {
     throw new TypeError('a mapping cannot read the state that it builds')
   },

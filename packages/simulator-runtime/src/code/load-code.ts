@@ -12,6 +12,7 @@ import type { Initialize, ReadEntry } from '../definition/define-class.js'
 import type { Transform, UpgradeDefinition, Verify } from '../definition/define-upgrade.js'
 import type { EntriesTransform } from '../definition/entries.js'
 import type { ReverseDefinition } from '../definition/reverse.js'
+import type { Change } from '../definition/change.js'
 import type { Mapping } from '../definition/twin.js'
 import type { DerivedUpgradeMetadata } from '../definition/derive/derive.js'
 import type { CallConverter } from '../definition/derive/methods.js'
@@ -80,6 +81,8 @@ export interface UpgradeStepCode {
   readonly verify?: Verify | undefined
   /** The collections that the transform reads and writes. */
   readonly collections: OldAndNew<CollectionTypes>
+  /** The changes of types that the upgrade declares, even if its transform is hand-written. */
+  readonly changes?: readonly Change[] | undefined
   /** Present if `entries` is derived. */
   readonly derived?: DerivedConversion | undefined
   /** Present if that transform can leave some collections where they are. */
@@ -281,7 +284,8 @@ function buildStepCode(definition: BundleDefinition, step: UpgradeStep): Upgrade
     initialize: to.initialize,
     initializePast: past?.initialize,
     verify,
-    collections
+    collections,
+    changes: derivation?.declared?.changes
   }
   switch (step.transform) {
     case 'none': {

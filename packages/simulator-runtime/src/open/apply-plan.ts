@@ -64,16 +64,40 @@ export interface CompletedTransform {
   readonly made: NewKeySpaces
   /** The collections of the two states, as the transform's code declares them. */
   readonly collections: UpgradeStepCode['collections']
+  /** The names of the collections that the old state has by its catalog. The transform's code need not know them. */
+  readonly otherCollections: readonly string[]
+  /** Those among them that the rollback of a patch has left behind. */
+  readonly leftOver: readonly string[]
+  readonly changes: NonNullable<UpgradeStepCode['changes']>
   readonly derived: UpgradeStepCode['derived']
   /** Lists the entries that an entry-by-entry transform has dropped. Undefined if the transform is a single function over the whole state. */
   readonly run:
-    | { listDropped(db: StateDatabase, source: ByteKey, signal: AbortSignal): AsyncIterable<ByteKey> }
+    | {
+        readonly listDropped: TransformScan<ByteKey>
+        /** Yields the entries that the transform writes. Present only if the new state has changed since. */
+        readonly listOutput?: TransformScan<ReadonlyArray<readonly [ByteKey, Buffer]>>
+        /** Whether those scans have left out entries for which a twin's `map` has thrown. */
+        readonly isIncomplete?: () => boolean
+      }
     | undefined
   /** Present after a conversion in place. Both states then have the same key space, and only `oldDb` shows the old one. */
   readonly inPlace?: Pick<InPlaceMapping, 'checked'> & {
     readonly layout: ConversionLayout
     readonly oldDb: StateDatabase
   }
+}
+
+/** A pass over the old entries with the key prefix `source`. It ends if `onProgress` throws. */
+type TransformScan<T> = (db: StateDatabase, source: ByteKey, onProgress: () => void) => AsyncIterable<T>
+
+/** Returns the parts of a {@link CompletedTransform} that come from its code, and from the catalog of the old state. */
+export function describeTransformInput(
+  { collections, derived, changes = [] }: UpgradeStepCode,
+  from: StateMeta
+): Pick<CompletedTransform, 'collections' | 'otherCollections' | 'leftOver' | 'changes' | 'derived'> {
+  const served = Object.keys(from.collections?.[from.spaces.object]?.types ?? {})
+  const leftOver = createdCollectionsOf(from).filter(name => !served.includes(name))
+  return { collections, otherCollections: [...served, ...leftOver], leftOver, changes, derived }
 }
 
 /**
@@ -161,12 +185,10 @@ async function changeStateInPlace(
   const run = await runTransform(init, step.to, name, createEntryByEntryTransform(mapping))
   const facts = { layout: code.layout, checked: mapping.checked, oldDb: db.fork() }
   await db.mount(conversion, code)
-  const { collections, derived } = stepCode
   await init.onTransformed?.({
+    ...describeTransformInput(stepCode, from),
     old: state,
     made: { ...made, object: state },
-    collections,
-    derived,
     run,
     inPlace: facts
   })
@@ -207,7 +229,7 @@ async function runUpgradeTransforms(
         createdCollectionsOf(from)
       )
     )
-    await init.onTransformed?.({ old: object, made: next, collections: code.collections, derived: code.derived, run })
+    await init.onTransformed?.({ ...describeTransformInput(code, from), old: object, made: next, run })
     object = next.object
   }
 }

@@ -1,148 +1,186 @@
-// A table of a class can shrink although no data is lost. So the count takes a sample of the missing entries, and looks for their content
-// in the transform's output. An entry is not lost in two cases:
+// Finds the entries that a transform has lost. An entry is *missing* if an entry-by-entry transform has dropped it, or if a transform in
+// one piece has not written its key. A missing entry is lost, unless it has expired or `content-search.ts` finds its content.
 //
-// 1. It belongs to a hand-made index. It names the key of another entry, and that entry has all its other words. `open/7` belongs to an
-//    index if issue 7 has the status `open`. But `ada/7` in `likes` does not, because neither Ada nor issue 7 mentions the other.
-// 2. A transform in one piece has moved it: new or changed entries have most of its values. An entry-by-entry transform needs no such
-//    rule, because its converter knows which entries it has dropped.
+// A transform in one piece can also convert an entry beyond recognition while it moves it. So it has lost at most as many entries as a
+// table has shrunk by, and none if another table has grown by that number instead.
 
-import { maybeParseJson } from '@instar/formats'
-import { splitSublevelKey } from '../build/state-mapping.js'
-import { encodeStoredValue } from '../collections/stored-value.js'
-import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/key-spaces.js'
-import { byteKeyToBuffer, type ByteKey } from '../state/write-layer.js'
-import { scanState, type CountedState, type StoredEntry } from './state-tables.js'
+import { isDeclaredLoss } from '@instar/formats'
+import { stripKeySpacePrefix } from '../state/key-spaces.js'
+import type { ByteKey } from '../state/write-layer.js'
+import { BitSet } from './bit-sets.js'
+import { ContentSearch } from './content-search.js'
+import { hasExpired, isBlankEntry, parseValue } from './entry-content.js'
+import {
+  readSameKey,
+  scanState,
+  sharedTableName,
+  StateTables,
+  toDeclarableName,
+  type CountedState,
+  type StateTable,
+  type StoredEntry,
+  type TableNames
+} from './state-tables.js'
 
-const sampledMax = 64
-
-/** Counts the missing entries of one table, and keeps an evenly spread sample of their keys. */
-export class MissingEntries {
-  count = 0
-  keys: ByteKey[] = []
-  #stride = 1
-
-  add(key: ByteKey): void {
-    if (this.count++ % this.#stride === 0) this.keys.push(key)
-    if (this.keys.length < sampledMax) return
-    this.keys = this.keys.filter((_, at) => at % 2 === 0)
-    this.#stride *= 2
-  }
-}
-
-interface SearchInit {
+/** The states around one transform. */
+interface TransformedStates extends TableNames {
   readonly old: CountedState
   readonly next: CountedState
   /** The state that the transform has built for the past simulation object. */
   readonly past: CountedState
-  readonly isInOnePiece: boolean
+  /** The keys that an entry-by-entry transform has dropped, in ascending order. Undefined for a transform in one piece. */
+  readonly dropped: AsyncIterable<ByteKey> | undefined
+  readonly nowMs: number
 }
 
-/** The content of one sampled entry. */
-interface SoughtEntry {
-  /** All words of the entry. It is empty if the entry cannot belong to an index. */
-  readonly words: ReadonlySet<string>
-  /** The values that tell the entry apart from the others in its sample. */
-  readonly values: readonly string[]
-  isOfIndex: boolean
+/** The entries that one table has lost. */
+export interface TableLoss {
+  readonly table: StateTable
+  lost: number
+  /** The number of further entries that are gone, but had expired. */
+  expired: number
+  /** The first lost keys of a shared table. */
+  readonly keys: string[]
 }
 
-/** Estimates for each table how many of its missing entries are lost. */
-export async function estimateLostEntries(
-  { old, next, past, isInOnePiece }: SearchInit,
-  missing: ReadonlyMap<string, MissingEntries>
-): Promise<Map<string, number>> {
-  if (missing.size === 0) return new Map()
-  const tables = [...missing].map(([name, { count, keys }]) => ({ name, count, sample: describeSample(old, keys) }))
-  const sought = tables.flatMap(each => each.sample)
-  const byWord = Map.groupBy(
-    sought.flatMap(entry => [...entry.words].map(word => ({ word, entry }))),
-    each => each.word
-  )
-  const unseen = new Set(sought.flatMap(each => each.values))
-  for (const state of [next, past])
-    for await (const part of scanState(state))
-      for (const [key, value] of part) {
-        const keyParts = splitKey(state, key)
-        const keyWords = keyParts.flatMap(toWords)
-        const indexing = (byWord.get(keyWords.at(-1) ?? '') ?? [])
-          .map(each => each.entry)
-          .filter(({ isOfIndex, words }) => !isOfIndex && keyWords.every(each => words.has(each)))
-        const isWritten = isInOnePiece && unseen.size > 0 && (state === past || !isInState(old, [key, value]))
-        if (indexing.length === 0 && !isWritten) continue
-        const texts = [...keyParts, ...listTexts(parseValue(value), true)]
-        if (isWritten) for (const text of texts) unseen.delete(text)
-        const words = new Set(indexing.length > 0 ? texts.flatMap(toWords) : [])
-        for (const each of indexing) each.isOfIndex = [...each.words].every(word => words.has(word))
+interface Shortfall extends TableLoss {
+  /** Whether the key of each lost entry occurs in a key that the transform has added. */
+  areKeysReused: boolean
+}
+
+/** The missing entries, by their position in a scan of the old state. */
+interface MissingEntries {
+  readonly positions: BitSet
+  /** The size of those that need a search. */
+  bytes: number
+  /** The number of all old entries. */
+  scanned: number
+}
+
+const namedKeysMax = 5
+
+/** Returns the losses of all tables, and the number of old entries that the count has read. */
+export async function findLostEntries(states: TransformedStates): Promise<{ losses: TableLoss[]; entries: number }> {
+  const tables = new StateTables(states)
+  const shortfalls = new Map<StateTable, Shortfall>()
+  const shortfallOf = (table: StateTable): Shortfall =>
+    shortfalls.getOrInsertComputed(table, () => ({ table, lost: 0, expired: 0, keys: [], areKeysReused: true }))
+  const missing = await markMissingEntries(states, tables, shortfallOf)
+  if (missing.bytes > 0) {
+    const search = await searchOtherEntries(states, missing)
+    await forEachOldEntry(states.old, missing, (entry, isMissing) => {
+      if (!isMissing || search.isFound(entry)) return
+      const shortfall = shortfallOf(tables.find(entry))
+      shortfall.lost++
+      shortfall.areKeysReused &&= search.isKeyReused(entry[0])
+      if (shortfall.table.name === sharedTableName && shortfall.keys.length < namedKeysMax)
+        shortfall.keys.push(toDeclarableName(stripKeySpacePrefix(entry[0])))
+    })
+  }
+  if (states.dropped === undefined && shortfalls.size > 0) {
+    for await (const part of scanState(states.next))
+      for (const entry of part) if (!isBlankEntry(entry)) tables.find(entry).after++
+    excuseConvertedEntries(tables.list(), shortfalls)
+  }
+  return { losses: [...shortfalls.values()].filter(each => each.lost + each.expired > 0), entries: missing.scanned }
+}
+
+/** Counts the old entries, and marks the missing ones that need a search. A declared or an expired entry needs none. */
+async function markMissingEntries(
+  { old, next, dropped, declared, nowMs }: TransformedStates,
+  tables: StateTables,
+  shortfallOf: (table: StateTable) => Shortfall
+): Promise<MissingEntries> {
+  const missing = { positions: new BitSet(), bytes: 0, scanned: 0 }
+  const keys = dropped?.[Symbol.asyncIterator]()
+  try {
+    let pending = await keys?.next()
+    for await (const part of scanState(old))
+      for (const entry of part) {
+        const [[key, value], position] = [entry, missing.scanned++]
+        if (isBlankEntry(entry)) continue
+        const table = tables.find(entry)
+        table.before++
+        while (pending?.done === false && pending.value < key) pending = await keys?.next()
+        if (pending !== undefined && pending.value !== key) continue
+        // The `initialize` of the new class may write an entry that the transform skips.
+        const successor = readSameKey(next, key)
+        if (successor !== undefined && (dropped === undefined || successor.equals(value))) continue
+        if (table.kind === 'declared' || (table.kind === 'collection' && isDeclaredLoss(declared, table.name)))
+          shortfallOf(table).lost++
+        else if (hasExpired(parseValue(value), nowMs)) shortfallOf(table).expired++
+        else {
+          missing.positions.add(position)
+          missing.bytes += key.length + value.length
+        }
       }
-  const isLost = ({ isOfIndex, values }: SoughtEntry): boolean =>
-    !isOfIndex && 2 * values.filter(each => unseen.has(each)).length >= values.length
-  return new Map(
-    tables.map(({ name, count, sample }) => [name, (count * sample.filter(isLost).length) / sample.length])
+  } finally {
+    await keys?.return?.()
+  }
+  return missing
+}
+
+/** Passes the missing entries to a new search, and then all entries that may have their content. */
+async function searchOtherEntries(states: TransformedStates, missing: MissingEntries): Promise<ContentSearch> {
+  const { old, next, past, dropped } = states
+  const search = new ContentSearch(old, missing.bytes)
+  await forEachOldEntry(old, missing, (entry, isMissing) => isMissing && search.addMissing(entry))
+  // An index refers to records in their old form. It may also go with records that have expired, or whose loss is declared.
+  await forEachOldEntry(old, missing, (entry, isMissing) => isMissing || search.addRecord(old, entry))
+  if (old.skipped.length > 0)
+    for await (const part of scanState({ ...old, skipped: [] }))
+      for (const entry of part)
+        if (old.skipped.some(name => stripKeySpacePrefix(entry[0]).startsWith(`!${name}!`)))
+          search.addRecord(old, entry)
+  for (const state of dropped === undefined ? [next, past] : [])
+    for await (const part of scanState(state))
+      for (const entry of part) {
+        const former = state === past ? undefined : readSameKey(old, entry[0])
+        if (former?.equals(entry[1]) === true) continue
+        search.addRecord(state, entry)
+        search.addWritten(state, entry, former)
+      }
+  return search
+}
+
+async function forEachOldEntry(
+  old: CountedState,
+  { positions }: MissingEntries,
+  visit: (entry: StoredEntry, isMissing: boolean) => unknown
+): Promise<void> {
+  let position = 0
+  for await (const part of scanState(old)) for (const entry of part) visit(entry, positions.has(position++))
+}
+
+/** Reduces the losses of a transform in one piece, by the rule at the top of this file. Each grown table explains one shrunk table. */
+function excuseConvertedEntries(tables: readonly StateTable[], shortfalls: ReadonlyMap<StateTable, Shortfall>): void {
+  const countGone = (table: StateTable): number => table.before - table.after - (shortfalls.get(table)?.expired ?? 0)
+  for (const each of shortfalls.values()) each.lost = Math.max(0, Math.min(each.lost, countGone(each.table)))
+  const grown = Map.groupBy(
+    tables.filter(each => each.after > each.before),
+    each => each.after - each.before
   )
+  // A table can grow by the same number by chance. So a part of a table must also have taken its keys along.
+  const mayHaveMoved = (table: StateTable): boolean => {
+    const { lost = 0, areKeysReused = true } = shortfalls.get(table) ?? {}
+    return countGone(table) > 0 && (lost === 0 || table.after === 0 || areKeysReused)
+  }
+  // A table whose content was found has the first claim, and a table that may be lost has the last.
+  const rank = (table: StateTable): number =>
+    (shortfalls.get(table)?.lost ?? 0) === 0 ? 0 : table.kind === 'declared' || table.kind === 'temporary' ? 2 : 1
+  const shrunk = tables.filter(mayHaveMoved).sort((a, b) => rank(a) - rank(b))
+  const unmatched = new Set(shrunk.filter(table => grown.get(countGone(table))?.pop() === undefined))
+  // Several tables may have been merged, or one split. The content that was found need not have filled a table, as that of an index.
+  const growth = sumOf([...grown].map(([entries, each]) => entries * each.length))
+  const isRegrouped = (ranks: readonly number[]): boolean =>
+    growth === sumOf([...unmatched].filter(each => ranks.includes(rank(each))).map(countGone))
+  const movedRanks = [[0], [1], [0, 1]].find(isRegrouped) ?? []
+  for (const table of shrunk.filter(each => !unmatched.has(each) || movedRanks.includes(rank(each)))) {
+    const shortfall = shortfalls.get(table)
+    if (shortfall !== undefined) shortfall.lost = 0
+  }
 }
 
-/** Returns the value that a state has under the key of another state's entry. */
-export function readSameKey({ db, space }: CountedState, key: ByteKey): Buffer | undefined {
-  return db.getSync(byteKeyToBuffer(toKeySpacePrefix(space) + stripKeySpacePrefix(key)))
-}
-
-function isInState(state: CountedState, [key, value]: StoredEntry): boolean {
-  return readSameKey(state, key)?.equals(value) === true
-}
-
-function describeSample(old: CountedState, keys: readonly ByteKey[]): SoughtEntry[] {
-  const entries = keys.map(key => {
-    const parsed = parseValue(readSameKey(old, key) ?? Buffer.alloc(0))
-    // An index often has a placeholder as its value, or a list of keys.
-    const value = parsed === 0 || parsed === 1 ? null : parsed
-    const [keyParts, texts] = [splitKey(old, key), listTexts(value, false)]
-    const parts = [...keyParts, ...(Array.isArray(value) ? listTexts(value[0], false) : texts)].map(toWords)
-    // An entry that only repeats a key, as in a set of administrators, is data of its own.
-    const hasTwoParts = new Set(parts.filter(each => each.length > 0).map(String)).size > 1
-    return {
-      words: new Set(hasTwoParts ? parts.flat() : []),
-      values: [...new Set(texts.length > 0 ? texts : keyParts)]
-    }
-  })
-  const byValue = Map.groupBy(
-    entries.flatMap(each => each.values),
-    each => each
-  )
-  return entries.map(({ words, values }) => {
-    const unique = values.filter(each => byValue.get(each)?.length === 1)
-    return { words, values: unique.length > 0 ? unique : values, isOfIndex: false }
-  })
-}
-
-/** Returns the parts of a key in lower case, without the name of its table. */
-function splitKey({ collections }: CountedState, key: ByteKey): string[] {
-  const { names, rest } = splitSublevelKey(stripKeySpacePrefix(key))
-  const [table, ...nested] = names
-  const type = nested.length === 0 ? collections.get(table ?? '') : undefined
-  const texts =
-    type === undefined
-      ? [...nested, table === undefined ? rest.replace(/^[^:/]*[:/]/, '') : rest].map(each =>
-          byteKeyToBuffer(each).toString().toLowerCase()
-        )
-      : listTexts(parseValue(encodeStoredValue(type.decodeKey(rest))), false)
-  return texts.flatMap(each => each.split(/[/:!|#]/)).filter(each => each !== '')
-}
-
-function parseValue(bytes: Buffer): unknown {
-  const text = bytes.toString()
-  const parsed = maybeParseJson(text)
-  return parsed === undefined ? text : parsed
-}
-
-/** Lists the strings and numbers in a JSON value, in lower case. */
-function listTexts(value: unknown, includesFieldNames: boolean): string[] {
-  if (typeof value === 'string' || typeof value === 'number') return value === '' ? [] : [String(value).toLowerCase()]
-  if (typeof value !== 'object' || value === null) return []
-  const names = includesFieldNames && !Array.isArray(value) ? Object.keys(value) : []
-  return [...names, ...(Object.values(value) as unknown[])].flatMap(each => listTexts(each, includesFieldNames))
-}
-
-/** Keys often pad their numbers with zeros, so a word has no leading zeros. */
-function toWords(text: string): string[] {
-  return (text.match(/[\p{L}\p{N}]+/gu) ?? []).map(word => word.replace(/^0+(?=.)/, ''))
+function sumOf(numbers: readonly number[]): number {
+  return numbers.reduce((total, each) => total + each, 0)
 }

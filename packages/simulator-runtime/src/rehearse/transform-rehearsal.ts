@@ -35,6 +35,9 @@ import {
 import { replayStoredEntries, type EntryReplayResult, type StateSampleLimits } from './replay-entries.js'
 import { findInPlaceCode } from '../record/changes.js'
 
+/** A short time limit for transforms must not end a count on a busy machine. */
+const countStallMsMin = 20_000
+
 /** The input of a rehearsal. `stateDirectory` must hold a copy of the state, from `shareDatabase`. */
 interface TransformRehearsalInit extends Pick<
   HostRuntimeInit,
@@ -206,8 +209,8 @@ export class TransformRehearsal {
     const onTransformed = async (transformed: CompletedTransform): Promise<void> => {
       checked = transformed.inPlace?.checked ?? checked
       if (counts === undefined) return
-      // Limit the count's time, because a rehearsal that times out would fail the version.
-      const init = { ...counts, db, signal: AbortSignal.timeout(this.#init.plan.limits.transformMs) }
+      const stallMs = Math.max(countStallMsMin, this.#init.plan.limits.transformMs)
+      const init = { ...counts, db, nowMs: Date.now(), stallMs, onProgress: () => this.#reportCounting() }
       count = await watch.runUntimed(() => countDataLostByTransform(init, transformed, count))
     }
     const meta = await applyHostPlanToState({
@@ -236,6 +239,11 @@ export class TransformRehearsal {
       }
     })
     return { meta, count, checked }
+  }
+
+  #reportCounting(): void {
+    this.#init.signal.throwIfAborted()
+    this.#init.onProgress({ stage: 'counting', to: this.#init.plan.object.version })
   }
 
   /** Rolls back immediately after the upgrade, as if the trial had failed. */

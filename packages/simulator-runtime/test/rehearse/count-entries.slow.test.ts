@@ -1,12 +1,13 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { describeFinding, type DataCount } from '@instar/formats'
+import { describeFinding, isBlockingFinding, type DataCount } from '@instar/formats'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
 import {
   change,
   collection,
+  command,
   defineClass,
   defineContract,
   defineUpgrade,
@@ -14,6 +15,7 @@ import {
   type CollectionDefinitions,
   type EntriesTransform,
   type Mapping,
+  type ObjectContext,
   type Transform
 } from '../../src/index.js'
 import { createTestObject, type TestObjectInit } from '../../src/testing/index.js'
@@ -65,9 +67,12 @@ async function losses(stored: Stored, transform: Transform | EntriesTransform, d
   return summarise(await count(stored, upgrade, declared))
 }
 
+/** Describes each finding. One that stops nothing stands in brackets. */
 function summarise(result: DataCount | undefined) {
-  expect(result?.gaps).toEqual([])
-  return result?.findings.map(({ subject, amounts }) => `${subject} ${amounts?.before} → ${amounts?.after}`)
+  return result?.findings.map(each => {
+    const text = `${each.subject} ${each.amounts?.before} → ${each.amounts?.after}`
+    return isBlockingFinding(each) ? text : `(${text})`
+  })
 }
 
 /** Drops this many users, and all other entries. */
@@ -79,10 +84,10 @@ const dropping = (dropped: number): EntriesTransform => ({
 
 describe('the count of a transform by entries', () => {
   it.each([
-    [9, []],
-    [10, ['entries 100 → 90']],
+    [0, []],
+    [1, ['entries 100 → 99']],
     [100, ['entries 100 → 0']]
-  ])('reports a loss from a tenth on: %i of 100', async (dropped, expected) => {
+  ])('reports each dropped entry: %i of 100', async (dropped, expected) => {
     expect(await losses(users, dropping(dropped))).toEqual(expected)
   })
 
@@ -128,13 +133,28 @@ describe('the count of a transform by entries', () => {
     expect(await losses({ ...users, ...numbered('session:', 400) }, { entries })).toEqual(['entries 100 → 70'])
   })
 
-  it('skips purged sessions', async () => {
-    expect(await losses({ ...users, ...numbered('session:', 50) }, dropping(0))).toEqual([])
+  it.each(['session:', '!pageCache!', '!teams!!tmp!'])('only reports the purge of %s', async prefix => {
+    expect(await losses({ ...users, ...numbered(prefix, 50) }, dropping(0))).toEqual(['(entries 50 → 0)'])
+  })
+
+  it.each(['!jobs!', 'api_tokens:', '!audit_log!', '!possessions!'])('protects %s', async prefix => {
+    expect(await losses({ ...users, ...numbered(prefix, 50) }, dropping(0))).toEqual(['entries 50 → 0'])
+  })
+
+  it.each([
+    [{ expiresAt: 1_600_000_000_000 }, '(entries 1 → 0)'],
+    [{ valid_until: 1_600_000_000 }, '(entries 1 → 0)'],
+    [{ expiry: '2020-01-01T00:00:00Z' }, '(entries 1 → 0)'],
+    [{ expiresAt: 9_000_000_000_000 }, 'entries 1 → 0'],
+    [{ expires: 3600 }, 'entries 1 → 0'],
+    [{ createdAt: 1_600_000_000_000 }, 'entries 1 → 0']
+  ])('lets an entry go only if it has expired: %j', async (value, expected) => {
+    expect(await losses({ ...users, '!invitations!ada': value }, dropping(0))).toEqual([expected])
   })
 
   it.each(['!drafts!', 'drafts:', 'drafts/'])('lets the declared loss of %s hide and cause no other', async prefix => {
     const stored = { ...users, ...numbered(prefix, 900) }
-    expect(await losses(stored, dropping(9), ['drafts'])).toEqual(['drafts 900 → 0'])
+    expect(await losses(stored, dropping(0), ['drafts'])).toEqual(['drafts 900 → 0'])
     expect(await losses(stored, dropping(30), ['drafts'])).toEqual(['entries 100 → 70', 'drafts 900 → 0'])
   })
 
@@ -161,7 +181,7 @@ describe('the count of a transform by entries', () => {
       stored: { users: Old },
       unchanged: ['other']
     })
-    expect(await count({ ...users, other: 1 }, upgrade)).toEqual({ counted: { entries: 101 }, gaps: [], findings: [] })
+    expect(await count({ ...users, other: 1 }, upgrade)).toMatchObject({ counted: { entries: 101 }, findings: [] })
   })
 })
 
@@ -177,7 +197,8 @@ describe('the count of a transform in one piece', () => {
       ({ newState }) => newState.put('size', 0),
       ['entries 1 → 0']
     ],
-    ['catches a state with only a marker', users, ({ newState }) => newState.put('schema', 2), ['entries 100 → 0']],
+    // The marker has the value of one user, who therefore counts as moved.
+    ['catches a state with only a marker', users, ({ newState }) => newState.put('schema', 2), ['entries 100 → 1']],
     ['accepts merged entries', users, ({ newState }) => newState.put('all', users), []],
     [
       'accepts entries that are merged into lists',
@@ -187,6 +208,34 @@ describe('the count of a transform in one piece', () => {
         await newState.sublevel('users').put('0', values.slice(0, 10))
         await newState.sublevel('users').put('1', values.slice(10))
       },
+      []
+    ],
+    [
+      'accepts texts that are joined',
+      { 'line:1': 'Hello, Ada', 'line:2': 'Good bye', 'line:3': '' },
+      ({ newState }) => newState.put('text', ['Hello, Ada\nGood bye', '']),
+      []
+    ],
+    [
+      'catches one text that a merge leaves out',
+      { 'line:1': 'Ada Smith', 'line:2': 'Bob Jones', 'line:3': 'Ada Jones' },
+      ({ newState }) => newState.put('text', 'Ada Smith, Bob Jones'),
+      ['entries 3 → 2']
+    ],
+    [
+      'accepts a text that is split',
+      { '!pages!home': 'one\ntwo' },
+      ({ newState }) => newState.put('!lines!home/1', 'one').then(() => newState.put('!lines!home/2', 'two')),
+      []
+    ],
+    [
+      'accepts a merge that converts a field',
+      { 'post:1': { text: 'first', at: 1e12 }, 'post:2': { text: 'second', at: 2e12 } },
+      ({ newState }) =>
+        newState.put(
+          'posts',
+          ['first', 'second'].map(text => ({ text, at: 'a date' }))
+        ),
       []
     ],
     ['accepts a move to the past simulation object', { value: 7 }, ({ pastState }) => pastState.put('value', 7), []],
@@ -253,7 +302,28 @@ describe.each([
     ],
     ['most of a few plain keys', { ...numbered('key', 9), 'a:1': 'kept' }, omitting(/^key/), '9 → 0'],
     ['a set of keys', { ...issues, ...generate(5, n => [`!pinned!${n}`, true]) }, omitting(/^!pinned/), '5 → 0'],
-    ['a tenth of many small sublevels', notesOfUsers, omitting(/^!user\d*7!/), '6000 → 5400'],
+    ['one key without a prefix', { ...issues, nextId: 4711 }, omitting(/^nextId/), '1 → 0'],
+    ['one of many small sublevels', notesOfUsers, omitting(/^!user7!/), '3 → 0'],
+    [
+      'one of many entries whose keys change',
+      notesOfUsers,
+      (key, value) => (key === '!user7!2007' ? [] : [[key.replace(/^!(\w+)!/, '!notes!$1/'), value]]),
+      '3 → 2'
+    ],
+    [
+      'one entry beside a new marker',
+      accounts,
+      (key, value) =>
+        key.endsWith('u7')
+          ? []
+          : key.endsWith('u8')
+            ? [
+                [key, value],
+                ['schema', 2]
+              ]
+            : [[key, value]],
+      '15 → 14'
+    ],
     [
       'a large sublevel beside many small ones',
       { ...notesOfUsers, ...numbered('!posts!', 700) },
@@ -294,9 +364,13 @@ describe.each([
             ]
           : []
     ],
-    ['a dropped counter', { ...accounts, size: 15 }, omitting(/^size/)],
-    ['sublevels of users that become one', notesOfUsers, renaming(/^!(\w+)!/, '!notes!$1/')],
-    ['a few of many small sublevels that are emptied', notesOfUsers, omitting(/^!user\d!/)]
+    [
+      'some entries that move with converted values',
+      accounts,
+      (key, value) => (/[12]$/.test(key) ? [[`!logins${key.slice(9)}`, btoa(String(value))]] : [[key, value]])
+    ],
+    ['a dropped list without items', { ...accounts, '!rooms!lobby': [] }, omitting(/^!rooms/)],
+    ['sublevels of users that become one', notesOfUsers, renaming(/^!(\w+)!/, '!notes!$1/')]
   ])('accepts %s', async (_, stored, convert) => {
     expect(await losses(stored, toTransform(convert))).toEqual([])
   })
@@ -332,6 +406,11 @@ describe('the count of collections', () => {
   it.each<[string, Conversion, string[]]>([
     ['catches a forgotten collection', omitting(/^!accounts/), ['accounts 15 → 0']],
     ['catches an emptied field', editing({ title: '' }), ['issues.title 200 → 0']],
+    [
+      'catches one emptied value',
+      (key, value) => (key === '!issues!7' ? editing({ title: '' })(key, value) : [[key, value]]),
+      ['issues.title 200 → 199']
+    ],
     ['catches an absent field', editing({ author: undefined }), ['issues.author 200 → 0']],
     ['catches a field that is reset', editing({ status: 'open' }), ['issues.status 200 → 200']],
     [
@@ -344,9 +423,57 @@ describe('the count of collections', () => {
       expect(await convert(old, { transform })).toEqual(expected)
   })
 
-  it('accepts a field that the new type lacks', async () => {
-    const next = { ...old, issues: collection(text, Issue.omit({ author: true })) }
-    expect(await convert(next, { transform: inOnePiece(editing({ author: undefined })) })).toEqual([])
+  it('catches a field that the new type lacks, unless a change removes it', async () => {
+    const Next = Issue.omit({ author: true })
+    const [next, transform] = [{ ...old, issues: collection(text, Next) }, inOnePiece(editing({ author: undefined }))]
+    expect(await convert(next, { transform })).toEqual(['issues.author 200 → 0'])
+    expect(await convert(next, { transform, changes: [change(Issue, Next, { removed: { author: 0 } })] })).toEqual([])
+  })
+
+  type Rewrite = (id: string, issue: z.infer<typeof Issue>) => Entry[]
+  const Rest = Issue.omit({ title: true })
+  it.each<[string, CollectionDefinitions, Rewrite]>([
+    [
+      'is renamed',
+      { issues: collection(text, Rest.extend({ name: text })) },
+      (id, { title, ...rest }) => [[`!issues!${id}`, { ...rest, name: title }]]
+    ],
+    [
+      'is split',
+      { issues: collection(text, Rest.extend({ word: text, number: text })) },
+      (id, { title, ...rest }) => [[`!issues!${id}`, { ...rest, word: title.slice(0, 5), number: title.slice(6) }]]
+    ],
+    [
+      'is nested',
+      { issues: collection(text, z.object({ head: Issue })) },
+      (id, issue) => [[`!issues!${id}`, { head: issue }]]
+    ],
+    [
+      'moves to another collection',
+      { issues: collection(text, Rest), titles: collection(text, text) },
+      (id, { title, ...rest }) => [
+        [`!issues!${id}`, rest],
+        [`!titles!${id}`, title]
+      ]
+    ],
+    [
+      'moves to a sublevel',
+      { issues: collection(text, Rest) },
+      (id, { title, ...rest }) => [
+        [`!issues!${id}`, rest],
+        [`!titles!${id}`, title]
+      ]
+    ],
+    ['becomes the key', { issues: collection(text, Rest) }, (_, { title, ...rest }) => [[`!issues!${title}`, rest]]],
+    ['moves with its collection', { tasks: collection(text, Issue) }, (id, issue) => [[`!tasks!t${id}`, issue]]],
+    ['leaves the collections with its entry', {}, (id, issue) => [[`issue:${id}`, issue]]]
+  ])('accepts a field that %s', async (_, collections, rewrite) => {
+    const conversion: Conversion = (key, value) =>
+      key.startsWith('!issues') ? rewrite(key.slice(8), value as z.infer<typeof Issue>) : [[key, value]]
+    for (const transform of [byEntries(conversion), inOnePiece(conversion)]) {
+      const found = await convert({ accounts: old.accounts, ...collections }, { transform })
+      expect(found?.filter(each => !each.startsWith('('))).toEqual([])
+    }
   })
 
   it('accepts a function that moves some entries to another collection, but not one that drops them', async () => {
@@ -384,16 +511,15 @@ describe('the count of collections', () => {
     expect(await convert(next, shortening(0))).toEqual(['issues.title 200 → 0'])
   })
 
-  it('protects a collection even if its name suggests temporary data', async () => {
-    const collections = { jobs: collection(text, z.object({ n: z.number() })) }
-    const first = defineClass(from, Idle, { collections })
+  it.each(['class', 'contract'])('protects a collection of sessions, if `from` is the old %s', async kind => {
+    const collections = { sessions: collection(text, z.object({ n: z.number() })) }
     const upgrade = defineUpgrade({
-      from: first,
+      from: kind === 'class' ? defineClass(from, Idle, { collections }) : from,
       to: defineClass(to, Idle, { collections }),
       changes: [],
       transform: () => undefined
     })
-    expect(summarise(await count(numbered('!jobs!', 20), upgrade, [], collections))).toEqual(['jobs 20 → 0'])
+    expect(summarise(await count(numbered('!sessions!', 20), upgrade, [], collections))).toEqual(['sessions 20 → 0'])
   })
 })
 
@@ -413,9 +539,8 @@ describe.each([
 
   it.each([
     [0, []],
-    [9, []],
-    [10, ['entries 100 → 90']]
-  ])('reports a loss from a tenth on: `map` skips %i of 100', async (skipped, expected) => {
+    [1, ['entries 100 → 99']]
+  ])('reports each skipped entry: `map` skips %i of 100', async (skipped, expected) => {
     expect(await lossesOfTwin(users, skipping(skipped))).toEqual(expected)
   })
 
@@ -432,6 +557,88 @@ describe.each([
   })
 })
 
+async function startObject(versions: TestObjectInit['versions']) {
+  const directory = await mkdtemp(join(tmpdir(), 'instar-count-'))
+  const object = await createTestObject({ versions, directory })
+  onTestFinished(() => object.close().then(() => rm(directory, { recursive: true })))
+  const countLosses = async (version: number, declared: string[] = []) =>
+    (await (await object.rehearse(version)).run({ declared })).count
+  return { object, countLosses }
+}
+
+describe('the fields of a twin', () => {
+  const collections = { notes: collection(z.string(), z.object({ text: z.string() })) }
+  const editable = defineContract('New', { clear: command(z.tuple([]), z.void()) })
+  class Editor {
+    constructor(readonly ctx: ObjectContext<unknown, typeof collections>) {}
+    clear() {
+      return this.ctx.collections.notes.put('a', { text: '' })
+    }
+  }
+  class Past extends Idle {
+    $clear() {
+      return []
+    }
+  }
+  const first = defineClass(from, Idle, { collections, initialize: (_, { notes }) => notes.put('a', { text: 'Hi' }) })
+
+  it.each([
+    ['are not lost if a new caller has emptied them', 'Hi', []],
+    ['are lost if `map` empties them', '', ['notes.text 1 → 0']]
+  ])('%s', async (_, text, expected) => {
+    const map: Mapping = ({ key }, { newState }) => newState.sublevel('notes').put(key, { text })
+    const twin = { map, future: Editor, past: Past }
+    const upgrade = defineUpgrade({ from: first, to: defineClass(editable, Editor, { collections }), twin })
+    const { object, countLosses } = await startObject([first, upgrade])
+    await object.introduce(2)
+    await object.call(2, 'clear', [])
+    expect(summarise(await countLosses(2))).toEqual(expected)
+  })
+})
+
+describe('a collection that the rollback of a patch has left behind', () => {
+  const collections = { sessions: collection(z.string(), z.string()) }
+  const writable = defineContract('Old', { add: command(z.tuple([]), z.void()) })
+  class Writer {
+    constructor(readonly ctx: ObjectContext<unknown, typeof collections>) {}
+    add() {
+      return this.ctx.collections.sessions.put('a', 'the minutes')
+    }
+  }
+  class Future extends Idle {
+    $add() {
+      return []
+    }
+  }
+  const [first, next] = [defineClass(writable, Writer), defineClass(to, Idle)]
+
+  it.each([
+    ['a twin', { twin: { map: () => undefined, future: Future, past: Writer } }],
+    ['a transform by entries', { past: Writer, transform: { entries: () => undefined } }],
+    ['a transform in one piece', { past: Writer, transform: () => undefined }]
+  ])('stops %s that does not carry it', async (_, options) => {
+    const versions: [typeof first, TestObjectInit['versions'][1]] = [
+      first,
+      defineClass(writable, Writer, { collections })
+    ]
+    const directory = await mkdtemp(join(tmpdir(), 'instar-count-'))
+    const patched = await createTestObject({ versions, directory })
+    await patched.upgrade()
+    await patched.call(2, 'add', [])
+    await patched.rollBack(1)
+    await patched.close()
+    const object = await createTestObject({
+      versions: [first, defineUpgrade({ from: first, to: next, ...options })],
+      directory
+    })
+    onTestFinished(() => object.close().then(() => rm(directory, { recursive: true })))
+    if ('twin' in options) await object.introduce(2)
+    const { count } = await (await object.rehearse(2)).run({ declared: ['entries'] })
+    expect(summarise(count)).toEqual(['sessions 1 → 0'])
+    expect(count?.findings[0]?.hint).toContain('rolled back')
+  })
+})
+
 describe('the rehearsal of a twin', () => {
   const map: Mapping = ({ key, value }, { newState }) => newState.put(key, value)
   const twin = { map, future: Idle, past: Idle }
@@ -441,15 +648,23 @@ describe('the rehearsal of a twin', () => {
     const first = defineClass(from, Idle, { readEntry, initialize: state => state.put('name', 1) })
     const second = defineUpgrade({ from: first, to: defineClass(to, Idle), twin })
     const third = defineUpgrade({ from: to, to: defineClass(contract('Newest'), Idle), twin })
-    const directory = await mkdtemp(join(tmpdir(), 'instar-count-'))
-    const object = await createTestObject({ versions: [first, second, third], directory })
-    onTestFinished(() => object.close().then(() => rm(directory, { recursive: true })))
+    const { object, countLosses } = await startObject([first, second, third])
     for (const version of [2, 3]) {
       await object.introduce(version)
-      const { count } = await (await object.rehearse(version)).run({ declared: [] })
-      expect(summarise(count)).toEqual([])
+      expect(summarise(await countLosses(version))).toEqual([])
       await object.upgrade()
     }
+  })
+
+  it('says that it has not counted an entry for which `map` throws after the build', async () => {
+    let isBuilt = false
+    const failing: Mapping = (...args) => (isBuilt ? expect.unreachable() : map(...args))
+    const first = defineClass(from, Idle, { initialize: state => state.put('name', 1) })
+    const upgrade = defineUpgrade({ from, to: defineClass(to, Idle), twin: { ...twin, map: failing } })
+    const { object, countLosses } = await startObject([first, upgrade])
+    await object.introduce(2)
+    isBuilt = true
+    expect((await countLosses(2))?.findings).toMatchObject([{ check: 'countInapplicable' }])
   })
 
   it('skips the `verify` of a twin that 0.5.0 has built, because callers have already changed the new state', async () => {
