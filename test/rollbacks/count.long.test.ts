@@ -38,8 +38,8 @@ test(
     expect(stopped + readFileSync(events, 'utf8')).not.toContain('_transient_')
     expect(await author.succeed('status')).toContain(`release again with --drops 'options.name=_transient_*'`)
 
-    const released = await author.succeed(`${toRelease(migration)} --drops options.name=_transient_*`)
-    expect(released).toContain('dropped data on purpose (options.name=_transient_*: 30 rows before, 0 after)')
+    const released = await author.succeed(`${toRelease(migration)} --drops options.name=_transient_*,options.theme`)
+    expect(released).toContain('dropped data on purpose (options.name=_transient_*: 30 rows before, 0 after')
     expect(released).toContain('options.theme: 150 filled cells before, 149 after')
   }
 )

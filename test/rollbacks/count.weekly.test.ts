@@ -19,6 +19,7 @@ test('each kind of loss stops its release before the switch', options, async () 
   for (const [script, loss, words = ''] of [
     ["db.close(); fs.rmSync('forum.db'); open('forum.db')", noComments],
     ["db.close(); fs.rmSync('forum.db')", noComments],
+    ["db.close(); fs.truncateSync('forum.db', 8192)", 'data/forum.db: readable before, but not after'],
     ["open('forum.sqlite')", noComments],
     [cascadingDeleteScript, noComments, ' --health replay:off'],
     [deleteUploads, noUploads],
@@ -35,7 +36,7 @@ test('a release may rename and split tables, move files, and purge what each sta
     ALTER TABLE comments RENAME TO replies;
     CREATE TABLE addresses AS SELECT id, email FROM posts; ALTER TABLE posts DROP COLUMN email`)} }`
   await author.succeed(toRelease(script))
-  expect(await author.succeed('status')).toContain('3 tables, 1,304 rows, 20 files')
+  expect(await author.succeed('status')).toContain('4 tables, 2,508 rows, 20 files')
 })
 
 test('a release that creates its keys again in another folder stops, until it declares them', options, async () => {
@@ -59,8 +60,8 @@ test('a release that opens another database stops, and an unused database is not
     )
   await author.succeed(toRelease('', ':memory:'))
   const status = await author.succeed('status')
-  expect(status).toContain('data/forum.db was not counted, because the peer has not seen the new release use it')
-  expect(status).not.toContain('1,304 rows')
+  expect(status).toContain('data/forum.db: not counted, because the peer has not seen the new release use it')
+  expect(status).not.toContain('2,508 rows')
 })
 
 test('large data is counted through its overlay, also after a replay', options, async () => {
@@ -74,10 +75,9 @@ test('large data is counted through its overlay, also after a replay', options, 
   await author.succeed(`${toRelease('')} --schedule manual --no-wait`)
   const { versions } = await peer.until('has rehearsed', it => it.versions.some(v => v.version === 3 && v.rehearsed))
   expect(versions.at(-1)?.rehearsed?.diskBytes).toBeLessThan(10e6)
-  expect((await peer.control.rehearse(3)).count).toEqual({
-    counted: { tables: 2, rows: 1304, files: 20 },
-    gaps: ['data/films.db was not counted, because the peer has not seen the new release use it'],
-    findings: [],
+  expect((await peer.control.rehearse(3)).count).toMatchObject({
+    counted: { tables: 3, rows: 2508, files: 20 },
+    findings: [{ check: 'countInapplicable', subject: 'data/films.db' }],
     losses: []
   })
 })

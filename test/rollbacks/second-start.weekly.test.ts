@@ -55,5 +55,5 @@ test.for([
   const release = (script: string) => `${toRelease(`${script}\n${expiry}\n${settling}`)} --settled /settled`
   expect(await author.fail(1, release(atRestart(deleteComments)))).toContain('(comments: 1,000 rows before, 0 after)')
   await author.succeed(release(purge))
-  expect(await author.succeed('status')).toContain('1,304 rows')
+  expect(await author.succeed('status')).toContain('2,508 rows')
 })

@@ -71,7 +71,9 @@ export function findLostRows(tables: readonly TablePair[]): DataLoss[] {
   for (const source of [...complete, ...others]) followMoves(source, holders, gainsByTable)
   let index: ValueIndex | undefined
   const listCopies = (values: Values): Values[] =>
-    (index ??= new ValueIndex(tables.filter(each => !isBackup(each.next)).flatMap(listValues))).listContaining(values)
+    (index ??= new ValueIndex(
+      tables.filter(({ next }) => !isBackup(next) && !isTemporaryTable(next)).flatMap(listValues)
+    )).listContaining(values)
   const lasting = new Set(tables.flatMap(({ old }) => (isBackup(old) ? [] : old.name)))
   return sources.flatMap(source => {
     const { old } = source.table
@@ -136,10 +138,8 @@ function followMoves(
   if (witness !== undefined) {
     const { loss } = witness
     // A migration may correct values while it fills a new table. But a table that had rows may also grow for other reasons.
-    const isNew = witness.holders.every(
-      each => each.table.old.rows === 0 && each.column.filled === each.table.next.rows
-    )
-    const share = isNew && witness.holders.some(each => each.table.old.columns.length === 0) ? 1 : witness.share
+    const isNew = witness.holders.every(each => each.table.old.columns.length === 0)
+    const share = isNew ? 1 : witness.share
     source.targets = [...new Set(claim(loss, witness.holders, Math.round(share * loss.cells)).map(each => each.table))]
     source.lostRows = Math.min(lostRows, loss.open)
   }
@@ -233,13 +233,12 @@ function describeSource(source: Source, outcome: Outcome): DataLoss[] {
 
 /** Whether a column has only linked rows that have moved. Their new table has its own keys. */
 function isKeyOfMovedRows(loss: Loss, { targets }: Source): boolean {
-  if (targets.length === 0) return false
-  if (isNumbering(loss.column) && (loss.column.isKey === true || loss.column.name.toLowerCase() === 'id')) return true
-  if (loss.column.isKey === true && loss.open === loss.cells) return true
-  const { profile } = loss.column
-  const isUnique = profile !== undefined && profile.distinct === profile.cells
-  const keys = targets.flatMap(listValues).filter(each => each.column.isKey === true || each.open > 0)
-  return isUnique && keys.some(each => each.table.old.rows > 0 && contains(each, loss))
+  const { name, isKey, profile } = loss.column
+  if (targets.length === 0 || profile === undefined || profile.distinct < profile.cells) return false
+  const isSurrogate = isNumbering(loss.column) || /id$/i.test(name)
+  if (isSurrogate && (isKey === true || name.toLowerCase() === 'id')) return true
+  // If two tables are joined into one, the column that linked them repeats a column of the other table.
+  return targets.some(table => table.old.rows > 0 && listValues(table).some(each => contains(each, loss)))
 }
 
 /** Finds a table that has all values of a dropped table. */

@@ -76,8 +76,7 @@ function omitUnusedCopies(before: readonly Table[], after: readonly Table[], ope
     const substitutes = created.filter(tables => 2 * names.filter(name => tables.has(name)).length > names.length)
     // With fewer new databases than old ones, a new database is one more of a kind, such as that of a new tenant.
     if (substitutes.length < alike.length) continue
-    for (const [name, tables] of alike)
-      if (!openFiles.has(name) && sumRows(nexts.get(name) ?? []) >= sumRows(tables)) unused.add(name)
+    for (const [name, tables] of alike) if (sumRows(nexts.get(name) ?? []) >= sumRows(tables)) unused.add(name)
   }
   return after.filter(each => !unused.has(each.database))
 }

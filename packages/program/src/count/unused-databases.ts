@@ -71,7 +71,7 @@ export function findUnusedDatabases(before: DataInventory, after: DataInventory)
     if (twins.some(each => !stamps.has(each.name))) continue
     // With more than one twin, each tenant may have a database, and a release opens them in any order.
     const twin = twins.length === 1 ? twins.find(each => isUsed(each) && !wasOpen.has(each.name)) : undefined
-    if (twin !== undefined && 10 * (rowsIn(twin) ?? 0) > 9 * largest.rows) continue
+    if (twin !== undefined && (rowsIn(twin) ?? 0) >= largest.rows) continue
     const findOutside = ({ openFiles = [] }: DataInventory) => openFiles.find(each => isOutsideDatabase(each, database))
     const substitute = twin?.name ?? (findOutside(before) === undefined ? findOutside(after) : undefined)
     if (substitute === undefined || !wasOpen.has(database.name)) unused.push(database.name)

@@ -25,6 +25,7 @@ const tables = [
   'bare 1',
   'events 2 day~2',
   String.raw`o"d\d.:é; 2 at=2 blob~2 json~2 list=1 pair~2 who=2 →users`,
+  'sessions 0',
   'users 3 admin=2 bio=0 code=2 id~3 name~2'
 ]
 
