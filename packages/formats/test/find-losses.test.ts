@@ -197,6 +197,12 @@ describe('the count (R28)', () => {
     ],
     ['cached files', folders({ 'data/cache': 9 }), folders({}), '(temporaryData) data/cache: 9 files before, 0 after'],
     [
+      'files that a new database has imported',
+      folders({ 'data/app': 9 }),
+      app({ notes: 9 }),
+      '(replacedData) data/app: 9 files before, 0 after, replaced by data/app.db'
+    ],
+    [
       'a few files',
       folders({ 'data/a': 100 }),
       folders({ 'data/a': 99 }),

@@ -5,7 +5,8 @@
 
 import type { DataLoss } from './data-count.js'
 import { isInGap, type DataInventory, type FileDigest, type InventoryGap } from './inventory.js'
-import { nameSuggestsTemporaryData } from './temporary-data.js'
+import { sumRows } from './table-pairs.js'
+import { backupPath, nameSuggestsTemporaryData } from './temporary-data.js'
 
 /** The files of one folder before the migration. */
 interface Folder {
@@ -72,6 +73,7 @@ function followFiles(before: DataInventory, after: DataInventory, gaps: readonly
   matchFiles(changed, arrivals, ({ digest }) => digest?.[1], true)
   // The folders of a series differ only in names with digits, such as versions.
   matchFiles(changed, arrivals, ({ path }) => path.replace(/[^/]*\d[^/]*/g, '*'), true)
+  matchImports(changed, before, after)
   // Without a digest on one side, only the number of files can show a move.
   matchFiles(
     changed,
@@ -86,6 +88,22 @@ function followFiles(before: DataInventory, after: DataInventory, gaps: readonly
     false
   )
   return folders
+}
+
+/**
+ * Explains missing files with a new SQLite database that has a row for each of them. It must lie in their folder, or have the name of that
+ * folder, as `data/notes.db` has for `data/notes`.
+ */
+function matchImports(folders: readonly Folder[], before: DataInventory, after: DataInventory): void {
+  const known = new Set(before.databases.map(each => each.name))
+  const byPath = new Map(folders.map(each => [each.path, each]))
+  for (const { name, tables } of after.databases.filter(each => !known.has(each.name) && !backupPath.test(each.name)))
+    for (const folder of [toParentPath(name), name.replace(/\.[^./]*$/, '')].flatMap(path => byPath.get(path) ?? [])) {
+      if (folder.missing === 0 || folder.missing > sumRows(tables)) continue
+      folder.replaced += folder.missing
+      folder.replacedBy = name
+      folder.missing = 0
+    }
 }
 
 /** Lists the files that a folder has in one inventory, but not with the same name and content in the other. */

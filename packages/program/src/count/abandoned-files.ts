@@ -37,9 +37,7 @@ export function takeFingerprints(
 ): FileFingerprint[] | undefined {
   if (files.length === 0 || files.length > fingerprintLimits.filesPerFolder || budget.filesLeft <= 0) return undefined
   if (nameSuggestsTemporaryData(folder) || rebuiltName.test(folder)) return undefined
-  const selected = files.filter(
-    ({ name }) => !assetName.test(name) && !rebuiltName.test(name) && !nameSuggestsTemporaryData(name)
-  )
+  const selected = files.filter(({ name }) => !assetName.test(name) && !rebuiltName.test(name))
   budget.filesLeft -= Math.max(1, selected.length)
   return selected.flatMap(({ name, path }) => {
     try {

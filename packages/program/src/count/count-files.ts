@@ -3,7 +3,13 @@
 
 import { closeSync, constants, lstatSync, openSync, readdirSync, readSync } from 'node:fs'
 import { crc32 } from 'node:zlib'
-import { chooseSampleSize, hashText, type DeclaredRows, type FileDigest } from '@instar/formats'
+import {
+  chooseSampleSize,
+  hashText,
+  nameSuggestsTemporaryData,
+  type DeclaredRows,
+  type FileDigest
+} from '@instar/formats'
 import { fingerprintLimits, takeFingerprints } from './abandoned-files.js'
 import type { CounterOutputLine } from './counter-output.js'
 import { classifyDatabaseFolder, isGitRepository, isSqliteFile, omitDatabaseFiles } from './database-files.js'
@@ -87,6 +93,12 @@ function createProgressReporter(report: Report): () => void {
 function searchFolders({ folders, foldersMax }: CounterRequest, report: Report, onProgress: () => void): Entry[] {
   const [queue, databases, unfinished] = [folders.map(toEntry), new Array<Entry>(), new Set<string>()]
   const budget = { filesLeft: fingerprintLimits.files, digestsLeft: digestLimits.files }
+  const reportFiles = (name: string, files: readonly File[]): void => {
+    const hasDigests = files.length > 0 && files.length <= budget.digestsLeft
+    if (hasDigests) budget.digestsLeft -= files.length
+    const digests = hasDigests ? files.flatMap(each => takeDigest(each, onProgress)) : undefined
+    report({ kind: 'files', name, files: files.length, digests })
+  }
   const search = ({ name, path }: Entry): void => {
     const names = readdirSync(path, 'latin1')
     const tree = classifyDatabaseFolder(names)
@@ -105,11 +117,13 @@ function searchFolders({ folders, foldersMax }: CounterRequest, report: Report, 
       else if (stats.isFile() && isSqliteFile(entry.path, stats.size)) databases.push(entry)
       else if (stats.isFile()) all.push({ ...entry, name: own.toString().slice(1), bytes: stats.size })
     }
-    const files = omitDatabaseFiles(all)
-    const hasDigests = files.length > 0 && files.length <= budget.digestsLeft
-    if (hasDigests) budget.digestsLeft -= files.length
-    const digests = hasDigests ? files.flatMap(each => takeDigest(each, onProgress)) : undefined
-    report({ kind: 'files', name, files: files.length, digests })
+    const isInTemporaryFolder = nameSuggestsTemporaryData(name)
+    const { files = [], temporary } = Object.groupBy(omitDatabaseFiles(all), each =>
+      !isInTemporaryFolder && nameSuggestsTemporaryData(each.name) ? 'temporary' : 'files'
+    )
+    reportFiles(name, files)
+    // These files get a folder of their own, whose name marks their loss as harmless.
+    if (temporary !== undefined) reportFiles(`${name}/(temporary files)`, temporary)
     const fingerprints = takeFingerprints(name, files, budget)
     if (fingerprints !== undefined) report({ kind: 'fingerprints', name, files: fingerprints })
   }
