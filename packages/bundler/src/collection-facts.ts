@@ -23,7 +23,7 @@ import {
 } from '@instar/simulator-runtime/shapes'
 import { serialiseTypesWithDetails } from './contract-facts.js'
 import { compareDetails } from './validators/compare-details.js'
-import { hashJson, hashNormalForm } from './validators/normal-form.js'
+import { exceedsNormalForm, hashJson, hashNormalForm } from './validators/normal-form.js'
 
 /** A serializable summary of the collections of a class. */
 export interface CollectionsSummary {
@@ -111,13 +111,13 @@ function listTypeDifferences(
   after: CollectionsSummary | undefined
 ): ContractDifference[] {
   // Skip a collection whose normal form is the same. Only the release of its library could make a difference there.
-  const changedIn = (summary: CollectionsSummary | undefined) =>
-    Object.fromEntries(
-      Object.entries(summary === undefined ? {} : toContractShape(summary.types)).filter(
-        ([name]) => before?.byName[name]?.typeHash !== after?.byName[name]?.typeHash
-      )
-    )
-  const { pairs, differences } = pairCollections({ old: changedIn(before), new: changedIn(after) }, new ShapeLinker())
+  const [old = {}, next = {}] = [before, after].map(summary => summary && toContractShape(summary.types))
+  const mayDiffer = (name: string): boolean =>
+    before?.byName[name]?.typeHash !== after?.byName[name]?.typeHash ||
+    [old[name], next[name]].some(each => each !== undefined && exceedsNormalForm(each.output))
+  const changedIn = (shapes: typeof old) =>
+    Object.fromEntries(Object.entries(shapes).filter(([name]) => mayDiffer(name)))
+  const { pairs, differences } = pairCollections({ old: changedIn(old), new: changedIn(next) }, new ShapeLinker())
   return [...differences.filter(each => !each.isUncertain), ...pairs.flatMap(listDetailDifferences)]
 }
 

@@ -25,7 +25,7 @@ import { describeGrpcMethodChange, type GrpcMethodSummary, summarizeGrpcMethod }
 import { summarizeTopics } from './topic-facts.js'
 import { compareDetails, type ValidatorDifference } from './validators/compare-details.js'
 import { hashJsonSchema } from './validators/json-schema.js'
-import { hashNormalForm, summarizeDetails } from './validators/normal-form.js'
+import { exceedsNormalForm, hashNormalForm, normalFormDepthMax, summarizeDetails } from './validators/normal-form.js'
 
 /** A serializable summary of a contract: its name and its methods. */
 export interface ContractSummary {
@@ -84,6 +84,14 @@ export function canClientConfuse({ types: a }: ContractSummary, { types: b }: Co
   if (a === undefined || b === undefined) return false
   const isOpaque = (b.shapes as readonly ValidatorShape[]).some(each => each.kind === 'opaque')
   return !isOpaque && filterByFingerprint([a], b.fingerprint).length > 0
+}
+
+/** Returns a sentence that says which parts of a contract its fingerprint does not cover. Returns `undefined` if it covers all. */
+export function describeFingerprintGap({ types }: ContractSummary): string | undefined {
+  const roots = Object.values(types ? toContractShape(types) : {}).flatMap(each => [each.input, each.output])
+  return roots.some(exceedsNormalForm)
+    ? `Clients compare only the outer ${normalFormDepthMax} levels of a type, so a deeper change needs a revision of an outer type.`
+    : undefined
 }
 
 function hashKnownType(shape: ValidatorShape | undefined): string | undefined {

@@ -2,6 +2,7 @@
 // errors exactly as the runtime does.
 export { createTemporaryFolder, resolveRealPath } from '@instar/disk'
 export type { ArgumentsOf } from './contract/contract.js'
+export { createJsonSchemaGraph } from './code/json-schema.js'
 export { LazyStateEntry, splitSublevelKey } from './build/state-mapping.js'
 export type { FacadeCode } from './code/facade.js'
 export {

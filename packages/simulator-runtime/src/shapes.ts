@@ -4,6 +4,7 @@ export { compileCollections, type CollectionType } from './collections/collectio
 export { listDefaults } from './collections/defaults.js'
 export { hasNewNormalisation } from './collections/normalisations.js'
 export { formatIndexPaths, type IndexDefinition } from './collections/indexes.js'
+export { createJsonSchemaGraph } from './code/json-schema.js'
 export { compileInPlaceCode, listExcess } from './conversion/layout.js'
 export { observeConverter } from './conversion/purity.js'
 export type { CollectionPair } from './definition/derive/collections.js'
@@ -19,6 +20,7 @@ export {
   isOptionalShape,
   listShapesRecursively,
   listUnionOptions,
+  mapNestedShapes,
   mergeConstraints,
   normalisationDescription,
   parseLiteral,

@@ -8,6 +8,7 @@ import { serveConfinedCheck, type CheckSession } from '@instar/sandbox/confineme
 import { compareCodecs } from './compare-codecs.js'
 import type { ValidatorDifference } from './compare-details.js'
 import { compareValidators } from './compare-validators.js'
+import { sampleLimitDescription } from './sample-size.js'
 
 export interface ValidatorRequest {
   /** The path of the published module. Absent if its validators need no comparison. */
@@ -19,6 +20,8 @@ export interface ValidatorRequest {
 
 export interface ValidatorReply {
   readonly differences: readonly ValidatorDifference[]
+  /** A sentence that names the methods whose values are too large to be tried whole. Absent if there are none. */
+  readonly untried?: string
 }
 
 type Definition = ClassDefinition | UpgradeDefinition
@@ -33,10 +36,15 @@ async function compare(
   const upgrade = isUpgrade && definition.instar === 'upgrade' ? definition : undefined
   const old = published === undefined ? undefined : contractOfDefinition(await load(1, published))
   const served = upgrade?.from ?? contractOfDefinition(definition)
-  const ofPublished = old ? [...(await compareValidators(old, served)), ...(await compareCodecs(old, served))] : []
+  const tooLarge = new Set<string>()
+  const ofPublished = old
+    ? [...(await compareValidators(old, served, undefined, tooLarge)), ...(await compareCodecs(old, served))]
+    : []
   const declared = upgrade?.derivation?.declared
-  const ofUpgrade = upgrade && declared ? await compareValidators(upgrade.from, upgrade.to.contract, declared) : []
-  return { differences: [...ofPublished, ...ofUpgrade] }
+  const ofUpgrade =
+    upgrade && declared ? await compareValidators(upgrade.from, upgrade.to.contract, declared, tooLarge) : []
+  const untried = `Instar compared only the inner validators of ${[...tooLarge].join(', ')} on sample values, because a whole value has ${sampleLimitDescription}.`
+  return { differences: [...ofPublished, ...ofUpgrade], ...(tooLarge.size > 0 && { untried }) }
 }
 
 trapAmbientInputs()

@@ -20,6 +20,7 @@ import {
 import type { ValidatorDifference } from './compare-details.js'
 import type { Validator } from './details.js'
 import { readDetails } from './normal-form.js'
+import { limitLargeSamples, selectVariants, variantsMax } from './sample-size.js'
 import { assortedValues, listBounds, listSampleValues } from './sample-values.js'
 import { flattenValue, formatValue } from './value-text.js'
 
@@ -31,17 +32,19 @@ interface Disagreement {
   readonly what: string
 }
 
-/** How many values of a part are tried within its object or list. */
-const variantsMax = 8
-/** A value with more parts than this is not tried again within other values, whose size would grow with each level. */
-const variantSizeMax = 100
 /** How often a validator runs again, to find the parts of its output that depend on the time or on chance. */
 const repeatCount = 16
 const listLengthMax = 1001
 const valueTextLengthMax = 80
 
-/** Compares the real validators of these types, except for the parts that a `change(…)` converts. It runs the author's code. */
-export async function compareOutcomes(roots: readonly TopLevelTypePair[]): Promise<ValidatorDifference[]> {
+/**
+ * Compares the real validators of these types, except for the parts that a `change(…)` converts. It runs the author's code.
+ * @param tooLarge gets each method whose values are too large to be tried whole. Their inner parts are still compared
+ */
+export async function compareOutcomes(
+  roots: readonly TopLevelTypePair[],
+  tooLarge?: Set<string>
+): Promise<ValidatorDifference[]> {
   const comparison = new OutcomeComparison()
   const differences: ValidatorDifference[] = []
   for (const root of roots) {
@@ -49,6 +52,7 @@ export async function compareOutcomes(roots: readonly TopLevelTypePair[]): Promi
     const collect = (link: ShapeLink, steps: string): void => {
       if (seen.has(link)) return
       seen.add(link)
+      if (comparison.tooLarge.has(link)) tooLarge?.add(root.name)
       for (const { kind, what } of comparison.disagreements.get(link) ?? []) {
         const isWidening = kind === 'repairs' || (kind === 'acceptsMore' && root.role === 'arguments')
         const path = formatTypePath(root, steps)
@@ -72,6 +76,8 @@ export function listAgreedValues(link: ShapeLink): Promise<readonly unknown[]> {
 class OutcomeComparison {
   /** The first disagreement of each kind, by link. */
   readonly disagreements = new Map<ShapeLink, Disagreement[]>()
+  /** The objects and lists that lack samples, because those would be too large. */
+  readonly tooLarge = new Set<ShapeLink>()
   readonly #agreed = new Map<ShapeLink | ValidatorShape, readonly unknown[]>()
 
   /** Returns values of an old shape on which both validators agree. @param link absent if the shape has no counterpart */
@@ -82,7 +88,11 @@ class OutcomeComparison {
     this.#agreed.set(link ?? shape, [])
     const [old, next] = [shape.source?.validator, link?.new.source?.validator]
     const isSameType = link !== undefined && hasSameStructure(link)
-    const candidates = new Set([...(await this.#listCandidates(shape, link)), ...(old ? assortedValues : [])])
+    const all = await this.#listCandidates(shape, link)
+    const limited = limitLargeSamples(all)
+    // The large samples of a list only probe its bounds, which its shape shows too.
+    if (link !== undefined && shape.kind === 'object' && limited.length < all.length) this.tooLarge.add(link)
+    const candidates = new Set([...limited, ...(old ? assortedValues : [])])
     const [agreed, found]: [unknown[], Disagreement[]] = [[], []]
     for (const value of candidates) {
       const before = old ? await validate(old, value, 1) : { value }
@@ -121,9 +131,9 @@ class OutcomeComparison {
   async #listVariants(shape: ValidatorShape, step: string, outer: ShapeLink | undefined): Promise<readonly unknown[]> {
     const link = (outer && findContainerLink(outer))?.parts.find(each => each.step === step && each.link.old === shape)
     const values = await this.findAgreedValues(shape, link?.link)
-    const stride = Math.ceil(values.length / variantsMax)
-    const some = values.filter((_, i) => i < variantsMax || i % stride === 0)
-    return some.filter((value, i) => i === 0 || flattenValue(value).size <= variantSizeMax)
+    const variants = selectVariants(values)
+    if (outer !== undefined && variants.length === 0 && values.length > 0) this.tooLarge.add(outer)
+    return variants
   }
 
   async #listObjects(shape: ShapeOfKind<'object'>, link: ShapeLink | undefined): Promise<unknown[]> {

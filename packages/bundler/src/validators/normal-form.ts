@@ -4,6 +4,8 @@
 import {
   customConditionDescription,
   expandUnion,
+  listUnionOptions,
+  mapNestedShapes,
   mergeConstraints,
   normalisationDescription,
   type ValidatorShape
@@ -23,8 +25,8 @@ export interface DetailsSummary extends Omit<ValidatorDetails, 'furtherTypes'> {
   readonly schema?: JsonSchemaHash | undefined
 }
 
-/** A recursive type is unrolled to this depth. */
-const depthMax = 32
+/** A recursive type is unrolled to this depth. Deeper parts of any type are not in its normal form, nor in a contract's fingerprint. */
+export const normalFormDepthMax = 32
 const readers: Readonly<Record<string, (validator: Validator, shape: ValidatorShape) => ValidatorDetails>> = {
   zod: readZodDetails,
   valibot: readValibotDetails,
@@ -35,10 +37,24 @@ const hashesByDepth = new WeakMap<ValidatorShape, string[]>()
 
 /** Returns the SHA-256 hash of the normal form of a type. It runs the author's functions for default values. */
 export function hashNormalForm(shape: ValidatorShape, depth = 0): string {
-  if (depth > depthMax) return ''
+  if (depth > normalFormDepthMax) return ''
   const known = hashesByDepth.get(shape) ?? []
   hashesByDepth.set(shape, known)
   return (known[depth] ??= hashJson(toNormalForm(shape, nested => hashNormalForm(nested, depth + 1))))
+}
+
+/** Whether a type has a part that occurs only below the depth of its normal form. A change of that part keeps the hash. */
+export function exceedsNormalForm(root: ValidatorShape): boolean {
+  const depths = new Map([[root, 0]])
+  for (const [shape, depth] of depths) {
+    if (depth > normalFormDepthMax) return true
+    for (const option of listUnionOptions(shape))
+      mapNestedShapes(option, nested => {
+        if (!depths.has(nested)) depths.set(nested, depth + 1)
+        return nested
+      })
+  }
+  return false
 }
 
 /** Returns the details of a shape's validator. If the shape comes from another process, returns the details that were sent with it. */
@@ -62,7 +78,7 @@ export function readDetails(shape: ValidatorShape): ValidatorDetails & Pick<Deta
     details = { options: [] }
   }
   if (shape.kind === 'opaque' && !details.furtherTypes?.length)
-    details = { ...details, schema: hashJsonSchema(validator) }
+    details = { ...details, schema: hashJsonSchema(validator, { withIdentity: true }) }
   detailsCache.set(shape, details)
   return details
 }
@@ -76,7 +92,7 @@ function toNormalForm(shape: ValidatorShape, hash: (nested: ValidatorShape) => s
       toSet(rules.filter(each => each !== customConditionDescription && each !== normalisationDescription)),
       toSet(details.flatMap(each => each.options.map(option => option.text))),
       toSet(details.flatMap(each => Object.entries(each.defaults ?? {}))),
-      toSet(details.flatMap(each => each.schema?.hash ?? each.furtherTypes?.map(hash) ?? []))
+      toSet(details.flatMap(each => each.schema?.identity ?? each.furtherTypes?.map(hash) ?? []))
     ]
   }
   const describeParts = (option: ValidatorShape): unknown => {

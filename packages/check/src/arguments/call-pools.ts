@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { noteProgress } from '@instar/sandbox/confinement'
 import type { Contract, Method } from '@instar/simulator-runtime'
-import { inspectValidator } from '@instar/simulator-runtime/internal'
+import { createJsonSchemaGraph, inspectValidator } from '@instar/simulator-runtime/internal'
 import { areEqualValues } from '../plain-values.js'
 import type { CheckedCall } from '../reference/calls.js'
 import type { ArgumentsArbitrary } from '../specification.js'
@@ -12,9 +12,9 @@ import {
   type DerivedUpgradeOrExtension,
   type VersionsUnderTest
 } from '../versions.js'
-import { createArbitraryFromSchema, UnsupportedSchemaError, type ValidatorJsonSchema } from './from-json-schema.js'
+import { createArbitraryFromSchema, UnsupportedSchemaError } from './from-json-schema.js'
 import { toJsonSchema } from './from-shape.js'
-import { listNestedValues, type ArgumentList, type ArgumentsPredicate } from './nested-values.js'
+import { isPlainObject, type ArgumentList, type ArgumentsPredicate } from './nested-values.js'
 import { sampleArbitrary } from './sample-arbitrary.js'
 
 /** Sample calls of one method at one version, without edge cases. */
@@ -222,14 +222,10 @@ export function acceptsArguments(method: Method, args: readonly unknown[]): bool
   }
 }
 
-interface WithJsonSchema {
-  readonly jsonSchema?: { input(options: object): ValidatorJsonSchema }
-}
-
 /** Derives arguments from a validator's Standard JSON Schema, or else from its shape. @throws UnsupportedSchemaError */
 function deriveArgumentsArbitrary({ input }: Method): fc.Arbitrary<ArgumentList> {
   try {
-    const schema = (input['~standard'] as WithJsonSchema).jsonSchema?.input({ target: 'draft-2020-12' })
+    const schema = createJsonSchemaGraph(input['~standard'], 'input')
     return createArbitraryFromSchema(schema ?? {}) as fc.Arbitrary<ArgumentList>
   } catch {
     // Fall back to inspecting the validator. Valibot and zod/mini never provide a JSON schema, and the other libraries provide none for
@@ -250,8 +246,14 @@ export function collectDeclaredPropertyNames(validator: Method['output']): Reado
   const names = new Set<string>()
   propertyNames.set(validator, names)
   try {
-    const schema = (validator['~standard'] as WithJsonSchema).jsonSchema?.input({ target: 'draft-2020-12' })
-    for (const { path } of listNestedValues(schema)) if (path.at(-2) === 'properties') names.add(String(path.at(-1)))
+    // A shared type is one object in the schema, so each object is visited once.
+    const parts = new Set<unknown>([createJsonSchemaGraph(validator['~standard'], 'input')])
+    for (const part of parts) {
+      if (typeof part !== 'object' || part === null) continue
+      for (const nested of Object.values(part)) parts.add(nested)
+      if ('properties' in part && isPlainObject(part.properties))
+        for (const name of Object.keys(part.properties)) names.add(name)
+    }
   } catch {
     // Ignore a validator that has no JSON schema. The property names only add detail to the report.
   }

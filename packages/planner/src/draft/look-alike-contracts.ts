@@ -2,7 +2,7 @@
 // serves both refuses each new page. A peer that serves only one of them accepts calls that were meant for the other, and stores cents as
 // dollars. So a new contract must look different from all contracts that peers serve beside it.
 
-import { canClientConfuse } from '@instar/bundler/contracts'
+import { canClientConfuse, describeFingerprintGap } from '@instar/bundler/contracts'
 import {
   classesAtVersion,
   findCalledContractId,
@@ -41,7 +41,7 @@ export async function assertClientsCanTellContractsApart(draft: ReleaseDraft, co
           ? 'If only the stored data changes, write a migration without simulation objects.'
           : `To return to that contract, use instar revert, or wait until version ${version} is retired.`
       throw createBadInputError(
-        `The contract of ${source} has the same methods and types as version ${version}, so a client could call the wrong one. Rename the field whose meaning changes, or give its new type a revision: revision(2, <validator>). ${otherwise}`
+        `The contract of ${source} has the same methods and types as version ${version}, so a client could call the wrong one. Rename the field whose meaning changes, or give its new type a revision: revision(2, <validator>). ${describeFingerprintGap(facts.contract) ?? otherwise}`
       )
     }
   }

@@ -58,6 +58,7 @@ export async function reviewValidators(
     ...(change.fields.compatible ? formatDifferences(widenings) : []).map(
       line => `${line}. Peers refuse such values until they have upgraded.`
     ),
+    ...(tried && 'report' in tried && tried.report.untried !== undefined ? [tried.report.untried] : []),
     ...(tried && 'cause' in tried
       ? [`The validators were not compared with sample values, because ${stripFullStop(tried.cause)}.`]
       : [])

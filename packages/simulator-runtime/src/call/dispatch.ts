@@ -1,5 +1,5 @@
 import { CallError, omitUndefined } from '@instar/formats'
-import type { StandardJSONSchemaV1, StandardSchemaV1 } from '@standard-schema/spec'
+import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { FacadeChain } from '../code/chain.js'
 import type { Facade, FacadeCode, FacadeMethod } from '../code/facade.js'
 import { authorErrorToCallError } from '../code/call-errors.js'
@@ -10,6 +10,7 @@ import type { JsonSchemaDocument, MethodSchemas, ServedContract } from '../codec
 import { isGrpcPassThrough, isGrpcStream } from '../contract/grpc.js'
 import type { RouteValidators } from '../contract/route-input.js'
 import type { FacadeDescription, HostCallRequest } from '../host-types.js'
+import { createJsonSchemaDocument } from '../code/json-schema.js'
 import { fingerprintContract } from '../web/fingerprint.js'
 import { listIndexDefinitions } from '../collections/catalog.js'
 
@@ -196,8 +197,7 @@ function buildMethodSchemas({ input, output }: FacadeMethod): MethodSchemas {
 
 function toJsonSchema(validator: StandardSchemaV1.Props, side: 'input' | 'output'): JsonSchemaDocument {
   try {
-    const schema = (validator as Partial<StandardJSONSchemaV1.Props>).jsonSchema?.[side]({ target: 'draft-2020-12' })
-    return JSON.parse(JSON.stringify(schema ?? {})) as JsonSchemaDocument
+    return createJsonSchemaDocument(validator, side) ?? {}
   } catch {
     // Schema libraries throw for a type that JSON Schema cannot express, such as a date. Fall back to the empty schema, which allows every value.
     return {}

@@ -16,8 +16,9 @@ import {
   type ShapeLink,
   type TypeChange
 } from './link.js'
+import { createSampleValue } from './sample-value.js'
 import { isNullishShape, listUnionOptions, sharesFieldValidators } from './shapes/shape.js'
-import { createSampleValue, isObjectWithFields, type PlainObject } from './values.js'
+import { isObjectWithFields, type PlainObject } from './values.js'
 
 /** A difference between two contracts that needs the author's code. */
 export interface ContractDifference {

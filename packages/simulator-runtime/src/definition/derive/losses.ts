@@ -91,10 +91,9 @@ export function listFieldsWithDeclaredLoss(link: ShapeLink): Array<OldAndNew<str
 }
 
 function withUnionOptions(outer: readonly ShapeLink[]): ShapeLink[] {
-  const links = [...outer]
-  for (const { parts } of links)
-    links.push(...parts.flatMap(({ role, link }) => (role === 'option' && !links.includes(link) ? link : [])))
-  return links
+  const links = new Set(outer)
+  for (const { parts } of links) for (const { role, link } of parts) if (role === 'option') links.add(link)
+  return [...links]
 }
 
 function listDeclaredLosses(links: readonly ShapeLink[]): readonly string[] | 'all' {

@@ -4,8 +4,9 @@
 
 import type { Convert } from '../change.js'
 import { findObjectShapesConvertedByField, listLinksRecursively, type ShapeLink } from './link.js'
+import { createSampleValue } from './sample-value.js'
 import { listUnionOptions, type ValidatorShape } from './shapes/shape.js'
-import { createSampleValue, type PlainObject } from './values.js'
+import type { PlainObject } from './values.js'
 
 /** The proof runs whenever an upgrade is loaded, so it gives up above this many combinations. */
 const combinationsMax = 1024

@@ -37,15 +37,19 @@ export function addRewrittenTypes(
 }
 
 /** Lists the outermost objects that contain a new normalisation. Outside all objects, it lists the normalising type itself. */
-function listNormalisedTypes(
-  link: ShapeLink,
-  hidden: HiddenDifferences,
-  outer: readonly ShapeLink[] = []
-): ShapeLink[] {
-  if (outer.includes(link) || !hidden.hasNewNormalisation(link)) return []
-  if (link.parts.some(each => each.field !== undefined)) return [link]
-  const nested = link.parts.flatMap(each => listNormalisedTypes(each.link, hidden, [...outer, link]))
-  return nested.length > 0 ? nested : [link]
+function listNormalisedTypes(root: ShapeLink, hidden: HiddenDifferences): ShapeLink[] {
+  const known = new Map<ShapeLink, ShapeLink[]>()
+  function visit(link: ShapeLink): ShapeLink[] {
+    if (known.has(link) || !hidden.hasNewNormalisation(link)) return known.get(link) ?? []
+    if (link.parts.some(each => each.field !== undefined)) return [link]
+    // A recursive type finds nothing in itself.
+    known.set(link, [])
+    const nested = new Set(link.parts.flatMap(each => visit(each.link)))
+    const found = nested.size > 0 ? [...nested] : [link]
+    known.set(link, found)
+    return found
+  }
+  return visit(root)
 }
 
 /** The new validator normalises the entries by itself. So a field that differs in nothing else needs no code from the author. */

@@ -224,26 +224,3 @@ export function createValidatorWithoutTransforms(
     )
   return Object.create(validator['~standard'], { validate: { value: validate } }) as StandardSchemaV1['~standard']
 }
-
-/** Creates a sample value with all fields of a shape. The value may violate the shape's constraints. */
-export function createSampleValue(shape: ValidatorShape, outer: readonly ValidatorShape[] = []): unknown {
-  if (outer.includes(shape)) return undefined
-  const sample = (nested: ValidatorShape): unknown => createSampleValue(nested, [...outer, shape])
-  switch (shape.kind) {
-    case 'literal':
-      return /^(undefined|-?\d+n)$/.test(shape.name) ? undefined : JSON.parse(shape.name)
-    case 'scalar':
-      return { number: 1, bigint: 1n, string: 'a b', Date: new Date(0) }[shape.name] ?? new Uint8Array(1)
-    case 'object':
-      return Object.fromEntries(Object.entries(shape.fields).map(([key, field]) => [key, sample(field)]))
-    case 'list':
-      return shape.items.map(sample)
-    case 'union': {
-      const option = listUnionOptions(shape).find(each => !isNullishShape(each))
-      return option && sample(option)
-    }
-    case 'any':
-    case 'opaque':
-      return {}
-  }
-}

@@ -167,11 +167,17 @@ export function listShapesRecursively(...roots: ValidatorShape[]): ValidatorShap
   return [...found]
 }
 
-/** Lists a shape and, for a union, its options recursively, in the order in which a validator tries them. */
-export function expandUnion(shape: ValidatorShape, outer: readonly ValidatorShape[] = []): ValidatorShape[] {
-  if (outer.includes(shape)) return []
-  if (shape.kind !== 'union') return [shape]
-  return [shape, ...shape.options.flatMap(each => expandUnion(each, [...outer, shape]))]
+/** Lists a shape and, for a union, its options recursively, in the order in which a validator tries them. It lists each shape once. */
+export function expandUnion(root: ValidatorShape): ValidatorShape[] {
+  if (root.kind !== 'union') return [root]
+  const found = new Set<ValidatorShape>()
+  const visit = (shape: ValidatorShape): void => {
+    if (found.has(shape)) return
+    found.add(shape)
+    if (shape.kind === 'union') shape.options.forEach(visit)
+  }
+  visit(root)
+  return [...found]
 }
 
 /** Lists the options of a union, with nested unions flattened. For any other shape, returns that shape alone. */
