@@ -1,4 +1,5 @@
 import { omitUndefined } from '@instar/formats'
+import { noteProgress } from '@instar/sandbox/confinement'
 import type { Contract, ClassDefinition, UpgradeDefinition, ReverseDefinition } from '@instar/simulator-runtime'
 import {
   compareContractTypes,
@@ -92,7 +93,7 @@ export function prepareVersionsUnderTest(
       )
     if (i > 0 && definition.instar === 'class' && !areContractsCompared)
       assertNoChangedTypes(contractOfVersion({ versions }, i), contract)
-    if (revisions[i] === i + 1) classes.set(i + 1, { ...code, members, exampleConfig: mergeExampleConfigs(versions) })
+    if (revisions[i] === i + 1) classes.set(i + 1, { ...code, members, exampleConfig: mergeConfigs(versions) })
   }
   const specifications = new Map<number, Specification>()
   for (const specification of given) {
@@ -119,6 +120,18 @@ export function prepareVersionsUnderTest(
   const calls = new Map<number, CallsSpecification>()
   for (const each of given) if (each?.instar === 'calls') calls.set(findRevision(classes, each.contract), each)
   return { versions, revisions, classes, network, calls, specifications, derived, unspecified }
+}
+
+/** Merges the `exampleConfig` of all versions. If that fails, and version 1 lacks its values by itself too, the error counts as its own. */
+function mergeConfigs(versions: VersionDefinitions): ReturnType<typeof mergeExampleConfigs> {
+  try {
+    return mergeExampleConfigs(versions)
+  } catch (error) {
+    noteProgress(1)
+    mergeExampleConfigs([versions[0]])
+    noteProgress()
+    throw error
+  }
 }
 
 /**

@@ -155,12 +155,15 @@ function generateVersionCallPool(
     const arbitrary = generators.get(method)
     // Skip flows: they are not atomic, so their results cannot be predicted (§9). The commands that flows use are still checked.
     if (arbitrary === undefined || method === without) continue
-    noteProgress(version, method)
     const assumptions = [assumed[method], asNew?.assume?.new?.[method], asOld?.assume?.old?.[method]] as ReadonlyArray<
       ArgumentsPredicate | undefined
     >
-    const accepts: ArgumentsPredicate = args =>
-      acceptsArguments(declared, args) && assumptions.every(holds => holds?.(args) ?? true)
+    const accepts: ArgumentsPredicate = args => {
+      noteProgress(version, method)
+      const isValid = acceptsArguments(declared, args)
+      noteProgress()
+      return isValid && assumptions.every(holds => holds?.(args) ?? true)
+    }
     const samples = sampleArbitrary(arbitrary, poolSize, seed)
     const calls = samples.filter(accepts).map(args => ({ version, method, args }))
     // The author may exclude a whole method with `assume`. The report then says that the method never succeeded.
@@ -172,7 +175,6 @@ function generateVersionCallPool(
     }
     ;(declared.kind === 'command' ? commands : queries).push({ version, method, calls, accepts })
   }
-  noteProgress()
   return { commands, queries }
 }
 

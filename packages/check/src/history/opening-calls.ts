@@ -8,6 +8,7 @@
 // a *slot* for that value.
 
 import { messageOf } from '@instar/formats'
+import { noteProgress } from '@instar/sandbox/confinement'
 import { createContractStub, createSeededRandom } from '@instar/simulator-runtime/internal'
 import { TestBrowser } from '@instar/simulator-runtime/testing'
 import pLimit from 'p-limit'
@@ -133,6 +134,8 @@ export class OpeningCallsGenerator {
           moment: { now, seed: random(), caller: testCallerNames[0], ...copyHeaders(browser) }
         }
         const response = await object.call(method, args, step.moment, browser)
+        // A crash is a fault of the class and not of the opening calls, so the record of the progress must name its version.
+        if (isErrorResponse(response) && response.code === 'OutOfContract') noteProgress(version)
         if (hasFailed(response)) throw new Error(formatCallAndResponse(step.call, response))
         steps.push({ ...structuredClone(step), isOpening: true })
         collect(args, false)

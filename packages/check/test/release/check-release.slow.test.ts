@@ -16,7 +16,7 @@ const address = `127.0.0.1:${(server.address() as AddressInfo).port}`
 const webhook = `fetch('http://${address}')`
 
 /** Checks a release in a confined process. Each argument is the default export of a module that has the function `tasks`. */
-async function check(running: string, released: string) {
+async function check(running: string, released: string, opening?: string) {
   const folder = await mkdtemp(join(tmpdir(), 'instar-release-'))
   onTestFinished(() => rm(folder, { recursive: true }))
   await symlink(fileURLToPath(new URL('../../../../node_modules', import.meta.url)), join(folder, 'node_modules'))
@@ -24,8 +24,11 @@ async function check(running: string, released: string) {
   const modules = [join(folder, 'old.mjs'), join(folder, 'new.mjs')] as const
   await writeFile(modules[0], `${tasks}\nexport default ${running}`)
   await writeFile(modules[1], `${tasks}\nexport default ${released}`)
+  const specifications = opening === undefined ? [] : [join(folder, 'calls.mjs')]
+  const calls = `import { defineCalls } from '@instar/check'\nexport default defineCalls(tasks().contract, { opening: ${opening} })`
+  for (const path of specifications) await writeFile(path, `${tasks}\n${calls}`)
   const terms = { sharesState: true, compatible: false, rollsBackData: true, drops: [], losesInRollback: false }
-  return (await checkRelease([{ modules, specifications: [], terms }]))[0]
+  return (await checkRelease([{ modules, specifications, terms }]))[0]
 }
 
 const erasure = { kind: 'failure', report: { fault: { kind: 'erasure' } } }
@@ -76,6 +79,25 @@ describe('the confined check of a release', () => {
     expect(await check('tasks()', 'tasks({ notify: () => process.exit(3) })')).toMatchObject({
       kind: 'undecided',
       cause: 'its process ended: exit code 3, in notify'
+    })
+  })
+
+  it('does not apply if the running release crashes in the opening calls', async () => {
+    const result = await check('tasks({ notify: () => missing() })', 'tasks()', 'service => service.notify()')
+    expect(result).toMatchObject({ kind: 'inapplicable' })
+  })
+
+  it('needs an exampleConfig, unless the running release lacks one too', async () => {
+    const needy = 'tasks({ config: z.object({ KEY: z.string() }) })'
+    const cause = expect.stringContaining('exampleConfig') as string
+    expect(await check('tasks()', needy)).toMatchObject({ kind: 'undecided', cause })
+    expect(await check(needy, needy)).toMatchObject({ kind: 'inapplicable', cause })
+  })
+
+  it('has no verdict if the opening calls are wrong', async () => {
+    expect(await check('tasks()', 'tasks()', 'service => service.get(7)')).toMatchObject({
+      kind: 'undecided',
+      cause: expect.stringContaining('Correct opening in defineCalls') as string
     })
   })
 

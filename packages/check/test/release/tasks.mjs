@@ -8,7 +8,7 @@ import * as z from 'zod'
  * @param input the arguments of that command
  * @param others the number of further collections, each with a command and a query
  */
-export function tasks({ hasDue = false, notify = () => {}, input = z.tuple([]), others = 0 } = {}) {
+export function tasks({ hasDue = false, notify = () => {}, input = z.tuple([]), others = 0, config } = {}) {
   const plain = z.object({ title: z.string() })
   const methods = { notify: command(input, z.void()) }
   const collections = {}
@@ -33,5 +33,5 @@ export function tasks({ hasDue = false, notify = () => {}, input = z.tuple([]), 
       return (await this.ctx.collections[`tasks${suffix}`].get(key)) ?? null
     }
   }
-  return defineClass(defineContract('Tasks', methods), Tasks, { collections })
+  return defineClass(defineContract('Tasks', methods), Tasks, { collections, config })
 }

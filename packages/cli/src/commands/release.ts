@@ -62,7 +62,7 @@ export function addReleaseCommand(program: CliCommand): void {
   const command = program
     .command('release')
     .description(
-      'Builds the next version, checks its classes for up to ten seconds, shows the plan, signs and publishes it, and follows the roll-out. A module with only a class, or the folder of a program, becomes a patch. A class that only adds to its contract becomes an extension. If an earlier release has failed or is halted, the new one supersedes it. The command exits with 0 when all live peers have committed. Otherwise it names the peer, its error and the next command. If more signatures are needed, it leaves a proposal for the other signers and exits with 5.'
+      'Builds the next version, checks its classes, shows the plan, signs and publishes it, and follows the roll-out. A module with only a class, or the folder of a program, becomes a patch. A class that only adds to its contract becomes an extension. If an earlier release has failed or is halted, the new one supersedes it. The command exits with 0 when all live peers have committed. Otherwise it names the peer, its error and the next command. If more signatures are needed, it leaves a proposal for the other signers and exits with 5.'
     )
     .option('--instar', 'update Instar itself: name the archives of npm run pack server, one for each platform')
     .notWith('--instar', serviceOnlyFlags)
