@@ -24,6 +24,7 @@ export const fuzzExemptions: Readonly<Record<string, string>> = {
   'network:readFileIfExists': 'returns bytes of a file without interpreting them',
   'network:readBundleChunk': 'compares bytes with their digest',
   'network:readStoredCertificates': 'a list that this peer wrote into its own store',
+  'sandbox:readProgress': 'splits 256 bytes into three lines, and accepts any text',
   'sandbox:readProc': 'returns a text of the kernel unchanged',
   'network:readOrCreateIdentityKey': 'the key that this peer made; the tests of the data directory damage it',
   'node:readGenesisSeed': 'what `instar network create` left here; its tests damage it',

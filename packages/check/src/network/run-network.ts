@@ -82,6 +82,7 @@ class NetworkRunner {
   readonly #nodes = new Map<string, CheckedNode>()
   readonly #removed: Array<{ readonly node: CheckedNode; readonly atMs: number }> = []
   readonly #clientCalls: RecordedClientCall[] = []
+  #progressAtMs: number | undefined
   /** The cookies of each client at each node. */
   readonly #browsers = new Map<string, TestBrowser>()
   readonly #actions: Array<Promise<unknown>> = []
@@ -179,12 +180,19 @@ class NetworkRunner {
         // Watch for errors at the sending node too. The sender refuses some calls locally, such as a call that its class has not declared,
         // and the author's code may swallow the error.
         onCallEnded: ({ peer, method, outcome }) => {
-          noteProgress()
+          this.#noteProgress()
           if (outcome !== 'ok' && isBug(outcome))
             this.#fail({ kind: 'type', text: `the call of ${method} from ${name} to ${peer} failed with ${outcome}` })
         }
       }
     }
+  }
+
+  /** Calls count as progress only while the virtual clock advances. Otherwise an endless chain of calls would never count as a hang. */
+  #noteProgress(): void {
+    const nowMs = this.#openNetwork?.nowMs
+    if (nowMs !== this.#progressAtMs) noteProgress()
+    this.#progressAtMs = nowMs
   }
 
   async #applyEvent(event: Exclude<NetworkEvent, { kind: 'action' }>): Promise<void> {
