@@ -17,8 +17,8 @@ describe(`with INSTAR_SEED=${runSeed}, the check of a release lets each step pas
       const calls = specifications.filter(each => each?.instar === 'calls' && names.has(each.contract))
       for (const { seed, histories } of listSearches(`release ${i} of ${name}`)) {
         const search = { seed, histories: Math.min(histories, roundHistoriesMin) }
-        const { fault } = await judgeRelease(running, released, toTerms(released), calls, search)
-        expect(fault, JSON.stringify(search)).toBeUndefined()
+        const { fault, harms, violations } = await judgeRelease(running, released, toTerms(released), calls, search)
+        expect({ fault, harms, violations }, JSON.stringify(search)).toEqual({})
       }
     }
   })

@@ -34,6 +34,8 @@ export interface CheckGap {
   readonly subject: string
   /** For `ownFault`, one of the skipped calls with its error. For `missesOldData`, the query with the data that it reads. */
   readonly example?: string
+  /** For `missesOldData`, the data that the query reads. `isLog` is true if no upgrade could compute it from the old data. */
+  readonly data?: { readonly name: string; readonly isLog: boolean }
 }
 
 /** The coverage that the generated tests have achieved. Contains only plain values, because workers send it as JSON. */

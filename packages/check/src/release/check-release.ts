@@ -15,6 +15,8 @@ export interface ReleaseUnderCheck {
   /** The paths of built specifications. */
   readonly specifications: readonly string[]
   readonly terms: ReleaseTerms
+  /** Set if a longer check has passed. The check then searches only for the harms that the longer check does not refuse. */
+  readonly skipsDatabase?: boolean
 }
 
 interface CheckReleaseInit extends Pick<ConfinedCheckInit<ReleaseVerdict>, 'onRetry' | 'signal' | 'hangTimeoutMs'> {
@@ -26,6 +28,7 @@ interface CheckReleaseInit extends Pick<ConfinedCheckInit<ReleaseVerdict>, 'onRe
 export interface ReleaseWorkerInit {
   readonly modules: CheckModuleUrls
   readonly terms: ReleaseTerms
+  readonly skipsDatabase: boolean | undefined
   readonly brokenMethod: string | undefined
   readonly folder: string
 }
@@ -56,7 +59,7 @@ export async function checkRelease(
 }
 
 async function checkInProcess(
-  { terms, ...paths }: ReleaseUnderCheck,
+  { terms, skipsDatabase, ...paths }: ReleaseUnderCheck,
   init: CheckReleaseInit & Pick<ConfinedCheckInit<ReleaseVerdict>, 'onReport'>
 ): Promise<CheckResult<ReleaseVerdict>> {
   const modules = toModuleUrls(paths.modules, paths.specifications)
@@ -68,7 +71,7 @@ async function checkInProcess(
       package: ownPackage,
       read: listReadablePaths(modules),
       write: folder,
-      request: { modules, terms, brokenMethod, folder } satisfies ReleaseWorkerInit,
+      request: { modules, terms, skipsDatabase, brokenMethod, folder } satisfies ReleaseWorkerInit,
       isFailure: report => report.fault !== undefined
     })
   try {

@@ -26,6 +26,19 @@ export function toControlHistory(history: TestHistory): TestHistory {
   return { ...history, steps: [{ event: 'upgrade', by: 1 }, ...calls] }
 }
 
+/** Returns the history of a run that serves the new version, but never upgrades. */
+export function toUnswitchedHistory(history: TestHistory): TestHistory {
+  const calls = history.steps.filter(step => !isLifecycleEvent(step))
+  return { ...history, steps: [{ event: 'introduce' }, ...calls] }
+}
+
+/** Whether another run of the same calls has given the same response at the same point. */
+export function respondsAlike(run: ObservedRun, observed: ObservedResponse, other: ObservedRun): boolean {
+  const calls = countCalls(run, observed)
+  const same = other.responses.findLast(each => keyOf(each) === keyOf(observed) && countCalls(other, each) === calls)
+  return same !== undefined && isSame(same, observed)
+}
+
 interface LostDataRules {
   /** Whether the old class has predicted each result in both runs. */
   readonly isPredicted: boolean

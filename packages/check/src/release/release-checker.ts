@@ -2,13 +2,13 @@
 // on purpose, and may inherit faults:
 //
 // - Lost data stops the release. So does a crash or a broken contract, unless the running version has it too.
-// - A changed result is only reported, and the history continues.
-// - Any other violation is only reported, and the next history begins. That includes a rounding error in the last bits of a number.
+// - A changed result is only reported, and the history continues. So is a rounding error in the last bits of a number.
+// - Any other violation is a harm, which the author can accept by name. The next history begins, so that the verdict lists all harms.
 
 import { join } from 'node:path'
 import { InapplicableCheckError } from '@instar/sandbox/confinement'
 import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
-import { describeGaps, emptyTestCoverage, mergeCoverage } from '../coverage/gaps.js'
+import { emptyTestCoverage, mergeCoverage, type CheckGap } from '../coverage/gaps.js'
 import { createSampleCallSource } from '../history-checker.js'
 import { checkConvertersInMemory } from '../history/check-converters.js'
 import { runInTimeZone } from '../history/clock.js'
@@ -30,7 +30,18 @@ import {
 } from '../versions.js'
 import { isWrongResult, type CheckViolation, type FlawKind } from '../violation.js'
 import { countKeyDerivations } from '../workers/key-derivations.js'
-import { hasUpgraded, listLostData, toControlHistory, type LostData, type ObservedRun } from './lost-data.js'
+import type { CheckedHarm } from './checked-harm.js'
+import { compareInitialStates } from './initial-state.js'
+import {
+  hasUpgraded,
+  listLostData,
+  respondsAlike,
+  toControlHistory,
+  toUnswitchedHistory,
+  type LostData,
+  type ObservedRun
+} from './lost-data.js'
+import { judgeMissedData } from './missed-indexes.js'
 import { RunningVersion } from './running-version.js'
 
 /** What the descriptor says about the upgrade of a class. Peers follow it, whatever else the module contains. */
@@ -63,12 +74,18 @@ export interface ReleaseVerdict {
   readonly fault?: ReleaseFault
   /** The shortest example of a changed result. */
   readonly change?: string
-  /** The first violation that neither stops the release nor is a changed result. */
+  /** The first rounding error, with its remedy. */
   readonly remark?: string
+  /** One violation of each kind that is neither lost data, a crash nor a changed result. Each is a harm. Absent if there are none. */
+  readonly violations?: readonly ReleaseFault[]
+  /** The harms of the initial data and of hand-made indexes. Absent if there are none. */
+  readonly harms?: readonly CheckedHarm[] | undefined
+  /** The names of the initial data that upgraded peers lack, and whose absence the class handles. Absent if there are none. */
+  readonly handled?: readonly string[] | undefined
   /** The methods of the new contract whose calls have all failed, for example because they need a login. Absent if there are none. */
   readonly unreached?: readonly string[] | undefined
-  /** A sentence about the new queries that miss the data from before the upgrade. */
-  readonly missed?: string | undefined
+  /** The names of the data that new queries read, and that only begins with the upgrade. Absent if there are none. */
+  readonly logs?: readonly string[] | undefined
   /** The method that the check has left out, because the running release hangs or ends its process there. */
   readonly brokenMethod?: string | undefined
   /** The forbidden actions that the code has attempted. Each item completes the sentence "it tried to …". */
@@ -107,6 +124,8 @@ interface ReleaseCheckerInit {
   readonly seed: number
   /** The exact number of histories. Default: one round of the generator, within {@link callsMax}. */
   readonly histories?: number | undefined
+  /** Set if a longer check has passed. The histories then run only in memory, for the harms that the longer check does not refuse. */
+  readonly skipsDatabase?: boolean | undefined
   /** A method that no history may call. */
   readonly brokenMethod?: string | undefined
   /** The folder in which each history creates its state. */
@@ -123,6 +142,8 @@ const callsMax = 8000
 const callsPerKeyDerivation = 200
 /** The shrinking of a fault may run this many steps. */
 const shrinkStepsMax = 1000
+/** A violation gets fewer steps, because the check continues after it. */
+const violationShrinkStepsMax = 300
 /** A fault must recur this often, because chance in the author's code can cause a single failure. */
 const confirmationCount = 2
 
@@ -155,6 +176,7 @@ class ReleaseChecker {
   readonly #reference: VersionsUnderTest
   readonly #source: HistoryGenerator
   readonly #running: RunningVersion
+  readonly #missed: CheckGap[] = []
   #verdict: ReleaseVerdict = { histories: 0, planned: 0 }
   #coverage = emptyTestCoverage
   #runs = 0
@@ -184,12 +206,26 @@ class ReleaseChecker {
         const history = await this.#source.generateShortHistory(number * inMemoryCount + i)
         if (await this.#reportFault(history, each => this.#judgeConverters(each))) return this.#verdict
       }
+      if (this.#init.skipsDatabase === true) continue
       const history = this.#withSwitches(await this.#source.generateTourOrShortHistory(number))
       if (await this.#reportFault(history, each => this.#judge(each))) return this.#verdict
-      const [missed] = describeGaps(this.#coverage.open.filter(each => each.kind === 'missesOldData'))
-      this.#update({ histories: this.#verdict.histories + 1, unreached: this.#listUnreachedMethods(), missed })
+      this.#update({ histories: this.#verdict.histories + 1, unreached: this.#listUnreachedMethods() })
     }
+    await this.#reportHarms()
     return this.#verdict
+  }
+
+  async #reportHarms(): Promise<void> {
+    const { load, terms, folder } = this.#init
+    const [lineage, source, directory] = [this.#lineage, this.#source, join(folder, 'initial')]
+    const initial = await compareInitialStates({ lineage, load, source, drops: terms.drops, directory })
+    const missed = judgeMissedData(this.#missed)
+    const ifAny = <T>(list: readonly T[]) => (list.length === 0 ? undefined : list)
+    this.#update({
+      harms: ifAny([...initial.harms, ...missed.harms]),
+      handled: ifAny(initial.handled),
+      logs: ifAny(missed.logs)
+    })
   }
 
   #assertApplicable(): void {
@@ -270,6 +306,7 @@ class ReleaseChecker {
       checkConvertersInMemory(this.#reference, history, this.#source.pools)
     )
     this.#coverage = mergeCoverage(this.#coverage, coverage)
+    this.#missed.push(...coverage.open.filter(each => each.kind === 'missesOldData'))
     return flaw && !this.#isRoundingError(flaw) ? { fault: toFault(flaw, lines), history: ran } : undefined
   }
 
@@ -283,10 +320,10 @@ class ReleaseChecker {
       ...responses.flatMap(each => (each.violation && this.#isQuery(each) ? each.call : []))
     ]
     const ran = { ...run.ran, probes: [...new Map(probes.map(each => [toCheckedCallKey(each), each])).values()] }
-    if (flaw !== undefined && !stoppingKinds.includes(flaw.kind))
-      this.#update({ remark: this.#verdict.remark ?? flaw.text })
-    else if (flaw !== undefined && !this.#isRoundingError(flaw) && !(await this.#isInherited(flaw, run)))
-      return { fault: toFault(flaw, lines), history: ran }
+    if (flaw !== undefined && (await this.#isNewViolation(flaw, run))) {
+      if (stoppingKinds.includes(flaw.kind)) return { fault: toFault(flaw, lines), history: ran }
+      await this.#reportViolation(flaw.kind, ran)
+    }
     if (wrong.length === 0) return undefined
     // The first run has changed its probes from step to step, so it cannot be compared with the control run.
     const found = await this.#findLostData(history.isFixed ? run : await this.#run(ran))
@@ -295,6 +332,26 @@ class ReleaseChecker {
     // After calls of the new contract, the old class cannot predict what a rollback must keep. So try the old calls alone too.
     const steps = ran.steps.filter(step => this.#isPredicted(step))
     return steps.length < ran.steps.length ? this.#judge({ ...ran, steps }) : undefined
+  }
+
+  /** Confirms and shrinks a violation that ends a history, unless the verdict has one of that kind. */
+  async #reportViolation(kind: FlawKind, history: TestHistory): Promise<void> {
+    const { violations: others = [] } = this.#verdict
+    if (others.some(each => each.kind === kind)) return
+    let shortest: ReleaseFault | undefined
+    const fails = async (each: TestHistory): Promise<TestHistory | undefined> => {
+      const run = await this.#run(each)
+      if (run.flaw?.kind !== kind || !(await this.#isNewViolation(run.flaw, run))) return undefined
+      shortest = toFault(run.flaw, run.lines)
+      return run.ran
+    }
+    for (let i = 0; i < confirmationCount; i++) if ((await fails(history)) === undefined) return
+    await shrinkHistory(history, { stepsMax: violationShrinkStepsMax, fails })
+    this.#update({ violations: [...others, shortest as ReleaseFault] })
+  }
+
+  async #isNewViolation(violation: CheckViolation, run: JudgedRun): Promise<boolean> {
+    return !this.#isRoundingError(violation) && !(await this.#isInherited(violation, run))
   }
 
   /** Whether a violation is only a rounding error, which it then reports. Most conversions of a unit have such errors, and lose no data. */
@@ -309,7 +366,9 @@ class ReleaseChecker {
   async #isInherited({ kind, text }: CheckViolation, { ran, responses }: JudgedRun): Promise<boolean> {
     if (kind === 'identity') return this.#running.refusesOwnEntry(ran)
     const last = responses.at(-1)
-    if (!crashKinds.includes(kind) || last?.violation?.kind !== kind) return false
+    if (last?.violation?.kind !== kind) return false
+    if (kind === 'disallow') return this.#running.disallowsToo(ran, last.call)
+    if (!crashKinds.includes(kind)) return false
     const hasDiverged = responses.some(each => isWrongResult(each.violation))
     return this.#running.crashesToo(ran, last.call, text, hasDiverged)
   }
@@ -328,9 +387,15 @@ class ReleaseChecker {
     // The oracle knows what the rollback of a derived upgrade loses. A handwritten reverse transform declares that only in words.
     const derived = this.#lineage.derived.get(2)
     const isHandwritten = derived === undefined || derived.derivation.hasOwnTransform === true
+    let unswitched: ObservedRun | undefined
     for (const lost of listLostData(run, control, { isPredicted, mayChangeValues: compatible && !sharesState })) {
       if (lost.at === 'rollBack' && losesInRollback && isHandwritten) return undefined
       const { call, response, stepCount, lineCount, violation } = lost.observed
+      // After a rollback, the old class serves the new contract. If it would respond the same without any upgrade, it has lost nothing.
+      if (lost.at === 'rollBack' && revisionOfVersion(this.#lineage, call.version) === 2) {
+        unswitched ??= await this.#run(toUnswitchedHistory(run.ran))
+        if (respondsAlike(run, lost.observed, unswitched)) continue
+      }
       const history = { ...run.ran, steps: run.steps.slice(0, stepCount) }
       if (drops.length > 0 && (await this.#running.dependsOnDroppedData(history, call, drops))) continue
       const steps = [...run.lines.slice(0, lineCount).map(each => each.what), formatCallAndResponse(call, response)]

@@ -51,6 +51,16 @@ export class RunningVersion {
     return crashes.some(each => (method ?? each.method) === each.method && text.includes(each.words))
   }
 
+  /** Whether the running class also throws `Disallowed` in the last call of a history. */
+  async disallowsToo(history: TestHistory, call: CheckedCall): Promise<boolean> {
+    const steps = listCallSteps(history)
+    const last = { call, moment: steps.at(-1)?.moment ?? history.first }
+    const response = (await this.#replay(history, steps.at(-1)?.call === call ? steps : [...steps, last])).responses.at(
+      -1
+    )
+    return response !== undefined && isErrorResponse(response) && response.code === 'Disallowed'
+  }
+
   /** Whether the `readEntry` of the running class refuses an entry that this class itself writes in a history. */
   async refusesOwnEntry(history: TestHistory): Promise<boolean> {
     const readEntry = findUntypedEntryReader(this.#lineage, 1)

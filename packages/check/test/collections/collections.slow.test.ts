@@ -3,7 +3,7 @@ import { describeReport } from '../../src/index.js'
 import { judgeRelease, replayRelease } from '../release/verdict.js'
 import type { WrittenHistory } from '../replay/written-history.js'
 import { checkWithFixedSeed } from '../fixed-seed.js'
-import { correctReleases, handMadeIndex } from './releases.js'
+import { correctReleases, faultyReleases, handMadeIndex } from './releases.js'
 
 describe('with collections, the check', () => {
   // The long job checks all correct releases.
@@ -36,10 +36,18 @@ describe('with collections, the check', () => {
     expect((await replayRelease(history, running, released, { rollsBackData: false })).fault).toBeUndefined()
   })
 
+  it('finds the harm of untyped data that a rollback leaves behind', async () => {
+    const [running, released] = faultyReleases['untyped data that a rollback leaves behind']!.versions
+    const { violations } = await judgeRelease(running, released!)
+    expect(violations).toMatchObject([{ kind: 'leftover', text: expect.stringContaining('add unchanged') }])
+  })
+
   it('names a new query that reads a hand-made index which the old data lacks', async () => {
     const message = /miss the records from before the upgrade: ofOwner reads 'byOwner'/
     const [running, released] = handMadeIndex.added.versions
-    expect((await judgeRelease(running, released, {}, [], { histories: 1 })).missed).toMatch(message)
+    expect((await judgeRelease(running, released, {}, [], { histories: 1 })).harms).toMatchObject([
+      { kind: 'index', subject: 'byOwner' }
+    ])
     expect(describeReport(await checkWithFixedSeed({ ...handMadeIndex.added, budget: { histories: 1 } }))).toMatch(
       message
     )

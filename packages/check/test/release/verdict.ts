@@ -25,7 +25,12 @@ export async function judgeRelease(
   released: Loadable,
   given: Partial<ReleaseTerms> = {},
   specifications: Parameters<typeof prepareRelease>[1] = [],
-  { seed = 1, histories, shrinks = false }: { seed?: number; histories?: number; shrinks?: boolean } = {}
+  {
+    seed = 1,
+    histories,
+    shrinks = false,
+    skipsDatabase = false
+  }: { seed?: number; histories?: number; shrinks?: boolean; skipsDatabase?: boolean } = {}
 ): Promise<ReleaseVerdict> {
   const load = (each: Loadable) => (typeof each === 'function' ? each() : each)
   const next = load(released)
@@ -46,6 +51,7 @@ export async function judgeRelease(
       terms,
       seed,
       histories,
+      skipsDatabase,
       folder,
       onVerdict(each) {
         verdict = each

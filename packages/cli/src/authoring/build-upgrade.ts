@@ -233,8 +233,10 @@ export async function buildNextVersion(
   )
   await assertSchedulesFeasible(draft, view.trust)
   const out = resolve(io.cwd, options.out)
-  const checked = options.check ? await checkReleaseDraft(draft, view, out, io) : { lines: [], warnings: [] }
-  const accepted = acceptHarms(draft, listPlannedHarms(draft, view), options.accept)
+  const { harms, ...checked } = options.check
+    ? await checkReleaseDraft(draft, view, out, io)
+    : { lines: [], warnings: [], harms: [] }
+  const accepted = acceptHarms(draft, [...harms, ...listPlannedHarms(draft, view)], options.accept)
   return { ...(await createProposalFromDraft(accepted, view.trust)), checked }
 }
 

@@ -4,9 +4,8 @@
 import { rm } from 'node:fs/promises'
 import { extname, join, resolve } from 'node:path'
 import type { BuiltBundle } from '@instar/bundler'
-import type { ReleaseFault, ReleaseUnderCheck, ReleaseVerdict, TopicsVerdict } from '@instar/check'
+import type { ReleaseUnderCheck, ReleaseVerdict, TopicsVerdict } from '@instar/check'
 import {
-  formatCount,
   formatNameList,
   InstarError,
   mayRollbackLoseWrites,
@@ -20,10 +19,17 @@ import {
 } from '@instar/formats'
 import { createTemporaryFolder } from '@instar/node/control'
 import { describeForbiddenActions } from '@instar/sandbox/confinement'
-import { maybeLoadPublishedClass, type BuiltClass, type PlannerContext, type ReleaseDraft } from '@instar/planner'
+import {
+  maybeLoadPublishedClass,
+  type BuiltClass,
+  type Harm,
+  type PlannerContext,
+  type ReleaseDraft
+} from '@instar/planner'
 import { CommandRefusedError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { withOldClassModule } from '../project/old-sources.js'
+import { createRefusal, listCheckedHarms, noCheckAdvice } from './check-faults.js'
 import { openCheckProgress } from './check-progress.js'
 import { countPassedHistories, findAdjacentSpecification } from './check-record.js'
 
@@ -31,13 +37,12 @@ import { countPassedHistories, findAdjacentSpecification } from './check-record.
 export interface ReleaseCheckSummary {
   /** One sentence for each result that is no risk. */
   readonly lines: readonly string[]
-  /** Sentences about changed results, and about violations that stop no release. */
+  /** Sentences about changed results. */
   readonly warnings: readonly string[]
 }
 
 const releaseMessageCount = 200
 const namesMax = 5
-const shownStepsMax = 12
 const exampleLengthMax = 200
 
 /** The upgrade of a class, for all source versions that have the same code. */
@@ -49,13 +54,13 @@ interface CheckedUpgrade {
   readonly from: number
 }
 
-/** `isRecorded` is set if an earlier run of `instar upgrade check` replaces the check. */
-type Outcome = CheckResult<ReleaseVerdict & { readonly isRecorded?: true }>
+/** `recorded` is the number of histories in an earlier run of `instar upgrade check`, which replace those of this check. */
+type Outcome = CheckResult<ReleaseVerdict> & { readonly recorded?: number | undefined }
 
 const lacksRunningCode = { kind: 'inapplicable', cause: 'your peer lacks the code of the running version' } as const
 
 /**
- * Checks each upgrade of a class in a release. Of a program, only the topics are checked.
+ * Checks each upgrade of a class in a release. Of a program, only the topics are checked. The caller must refuse the returned harms.
  *
  * @param out the folder of the proposal, which may hold the record of a longer check
  * @throws InstarError `UpgradeCheckFailed` if the release loses data, has a crash that the running version does not have, or gets no verdict
@@ -65,7 +70,7 @@ export async function checkReleaseDraft(
   { published }: PlannerContext,
   out: string,
   io: Io
-): Promise<ReleaseCheckSummary> {
+): Promise<ReleaseCheckSummary & { readonly harms: readonly Harm[] }> {
   const { version } = draft.descriptor
   const { programs = [], classes = [] } = Object.groupBy(await listCheckedUpgrades(draft, published), each =>
     each.upgrade.program === undefined ? 'classes' : 'programs'
@@ -82,7 +87,13 @@ export async function checkReleaseDraft(
     const subject = classes.length === 1 ? '' : ` ${each.upgrade.newClass} from version ${each.from}`
     summaries.push(summariseOutcome(each.outcome, each, subject))
   }
-  return { lines: summaries.flatMap(each => each.lines), warnings: summaries.flatMap(each => each.warnings) }
+  const hasSeveralClasses = new Set(classes.map(each => each.upgrade.newClass)).size > 1
+  const harms = checked.flatMap(({ outcome, upgrade, from }) =>
+    'report' in outcome
+      ? listCheckedHarms(outcome.report, [from, version], hasSeveralClasses ? `${upgrade.newClass}: ` : '')
+      : []
+  )
+  return { lines: summaries.flatMap(each => each.lines), warnings: summaries.flatMap(each => each.warnings), harms }
 }
 
 /** @throws InstarError `UpgradeCheckFailed` if the outcome has no verdict */
@@ -94,14 +105,22 @@ function summariseOutcome(outcome: Outcome, checked: CheckedUpgrade, subject: st
       warnings: []
     }
   const { upgrade, module, from } = checked
-  const { histories, change, remark, unreached, missed, brokenMethod, attempts = [], isRecorded } = outcome.report
+  const { histories, change, remark, unreached, handled, logs, brokenMethod, attempts = [] } = outcome.report
   const [lines, warnings]: [string[], string[]] = [[], []]
   const found = upgrade.drops === undefined ? 'no lost data' : 'no undeclared loss'
   lines.push(
-    isRecorded
-      ? `Checked${subject} before: ${histories} histories of instar upgrade check have passed.`
+    outcome.recorded
+      ? `Checked${subject} before: ${outcome.recorded} histories of instar upgrade check have passed.`
       : `Checked${subject}: ${found} and no new crash in ${histories} histories.`
   )
+  if (handled !== undefined)
+    lines.push(
+      `Upgraded peers do not get the new initial data in ${formatNameList(handled, namesMax)}, which changed no result in the sample calls.`
+    )
+  if (logs !== undefined)
+    lines.push(
+      `The data in ${formatNameList(logs, namesMax)} begins with the upgrade, so new queries show no earlier calls there.`
+    )
   if (unreached !== undefined)
     lines.push(
       `Not checked: ${formatNameList(unreached, namesMax)} never succeeded. To get past a login, give \`opening\` calls in ${toSpecificationName(module.source)}. You can give \`arguments\` there too.`
@@ -112,8 +131,7 @@ function summariseOutcome(outcome: Outcome, checked: CheckedUpgrade, subject: st
     lines.push(`Not checked: the calls that failed because ${toClause(describeForbiddenActions(attempts))}.`)
   if (change !== undefined)
     warnings.push(`Results differ from version ${from}. For example, after some calls, ${toClause(change)}.`)
-  if (missed !== undefined) warnings.push(missed)
-  if (remark !== undefined) warnings.push(`The check has found a violation that stops no release: ${toClause(remark)}.`)
+  if (remark !== undefined) warnings.push(`A conversion has a rounding error: ${toClause(remark)}.`)
   return { lines, warnings }
 }
 
@@ -178,13 +196,14 @@ async function checkUpgrades(upgrades: readonly CheckedUpgrade[], out: string, i
   const release = io.onInterrupt(() => stopped.abort(new CommandRefusedError('Stopped, so nothing was signed.')))
   const progress = await openCheckProgress(io)
   try {
+    const recorded: number[] = []
     const prepared = await Promise.all(
       upgrades.map(async ({ upgrade, module, running }, i): Promise<Outcome | ReleaseUnderCheck> => {
         if (running === undefined) return lacksRunningCode
         const histories = await countPassedHistories(running.bundle, module.built.bundle, out, io.cwd)
-        if (histories > 0) return { kind: 'pass', report: { histories, planned: histories, isRecorded: true } }
+        recorded[i] = histories
         const paths = await writeModules(running, module, join(folder, String(i)), io.cwd)
-        return 'kind' in paths ? paths : { ...paths, terms: toTerms(upgrade) }
+        return 'kind' in paths ? paths : { ...paths, terms: toTerms(upgrade), skipsDatabase: histories > 0 }
       })
     )
     const waiting = prepared.filter(each => 'terms' in each)
@@ -194,7 +213,9 @@ async function checkUpgrades(upgrades: readonly CheckedUpgrade[], out: string, i
       onRetry: progress.showRetry,
       signal: stopped.signal
     })
-    return prepared.map(each => ('terms' in each ? (results[waiting.indexOf(each)] as Outcome) : each))
+    return prepared.map((each, i) =>
+      'terms' in each ? { ...(results[waiting.indexOf(each)] as Outcome), recorded: recorded[i] } : each
+    )
   } finally {
     progress.clear()
     release()
@@ -243,45 +264,13 @@ function toClause(text: string): string {
   return line.length > exampleLengthMax ? `${line.slice(0, exampleLengthMax)}…` : line
 }
 
-const lastResort = 'To release it anyway, add --no-check. The signers see that.'
-
 function createUndecidedError({ cause, remedy }: UndecidedCheck, { module, from }: CheckedUpgrade): InstarError {
   const lines = [
     `The check of ${module.source} against version ${from} has no verdict, so nothing was signed.`,
     `${stripFullStop(cause.charAt(0).toUpperCase() + cause.slice(1))}.`,
     remedy,
-    lastResort
+    noCheckAdvice
   ]
   // oxlint-disable-next-line eslint-js/no-restricted-syntax -- a listing is printed line by line
   return new InstarError('UpgradeCheckFailed', lines.join('\n'), { detail: { isListing: true } })
-}
-
-/** @param versions the numbers that the network gives the two versions, which the check calls 1 and 2 */
-function createRefusal(
-  fault: Omit<ReleaseFault, 'kind'>,
-  source: string,
-  versions: readonly [number, number]
-): InstarError {
-  const renumber = (text: string): string =>
-    text.replace(
-      /(?<=\bversion |\bv(?=[12]\.[a-z_$])|^(?:upgrade to|roll back to|introduce|withdraw|retire) )[12]\b/gi,
-      digit => String(versions[Number(digit) - 1])
-    )
-  const { text, expected, actual, remedy, steps } = fault
-  const omitted = steps.length - shownStepsMax
-  const lines = [
-    `${source} has failed its check against version ${versions[0]}, so nothing was signed.`,
-    renumber(text.charAt(0).toUpperCase() + text.slice(1)).replace(/\.?$/, '.'),
-    ...(expected === undefined ? [] : [`  expected  ${expected}`]),
-    ...(actual === undefined ? [] : [`  actual    ${actual}`]),
-    ...(steps.length === 0 ? [] : ['These steps reproduce it, and so does this command with --dry-run:']),
-    ...(omitted > 0 ? [`  (${formatCount(omitted, 'earlier step')}, which --json lists)`] : []),
-    ...steps.slice(-shownStepsMax).map(step => `  ${renumber(step)}`),
-    renumber(remedy),
-    lastResort
-  ]
-  // oxlint-disable-next-line eslint-js/no-restricted-syntax -- a listing is printed line by line
-  return new InstarError('UpgradeCheckFailed', lines.join('\n'), {
-    detail: { isListing: true, steps: steps.map(renumber) }
-  })
 }

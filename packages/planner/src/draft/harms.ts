@@ -74,7 +74,6 @@ function createRefusal(harms: readonly Harm[], remarks: readonly string[]): Inst
     `To release it anyway, add --accept ${names.join(',')}`,
     'The signers see each accepted harm.'
   ]
-  // oxlint-disable-next-line eslint-js/no-restricted-syntax -- a listing is printed line by line
   return new InstarError('HarmNotAccepted', lines.join('\n'), { detail: { isListing: true, harms: names } })
 }
 
