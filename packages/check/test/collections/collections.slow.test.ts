@@ -38,7 +38,7 @@ describe('with collections, the check', () => {
 
   it('finds the harm of untyped data that a rollback leaves behind', async () => {
     const [running, released] = faultyReleases['untyped data that a rollback leaves behind']!.versions
-    const { violations } = await judgeRelease(running, released!)
+    const { violations } = await judgeRelease(running, released!, {}, [], { histories: 4 })
     expect(violations).toMatchObject([{ kind: 'leftover', text: expect.stringContaining('add unchanged') }])
   })
 

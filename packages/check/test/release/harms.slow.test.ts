@@ -93,7 +93,7 @@ describe('a new `initialize`', () => {
 
   it.for<Case>([
     ['a patch', shop(), shop(customs)],
-    ['an extension', shop(), shop(customs, extended as never)],
+    ['an extension', shop(), shop(customs, extended)],
     ['a derived upgrade', shop(), derive(shop(customs))],
     ['a migration in one piece', shop(), whole, asMigration]
   ])('is a harm in %s', async each => {
@@ -116,7 +116,7 @@ describe('a new `initialize`', () => {
   const Named = z.object({ name: z.string() })
   const seeded = (item: z.ZodType, value: object, more?: object) =>
     defineClass(contract, Shop, {
-      collections: { items: collection(z.int(), item, { indexes: { first: Object.keys(value) } } as never) },
+      collections: { items: collection(z.int(), item, { indexes: { first: Object.keys(value) } }) },
       async initialize(_, { items }) {
         await items.put(1, value)
         if (more) await items.put(2, more)
@@ -168,7 +168,7 @@ describe('a new query on data that only the new class writes', () => {
       class extends Shop {
         override async sell(item: string, buyer: string) {
           const { state } = this.ctx
-          await state.sublevel('extra').del(`${await state.sublevel('sales').get(item)}/${item}`)
+          await state.sublevel('extra').del(`${await state.sublevel<string, string>('sales').get(item)}/${item}`)
           await state.sublevel('extra').put(toKey(this.ctx, item, buyer), '')
           await super.sell(item, buyer)
         }
@@ -215,7 +215,7 @@ describe('after a rollback, a caller of an extension', () => {
   const extend = (base: ReturnType<typeof notes>) => ({
     ...base,
     contract: defineContract('Notes', { ...base.contract.methods, rebuild: base.contract.methods.build }),
-    implementation: class extends (base.implementation as new (ctx: ObjectContext) => object) {
+    implementation: class extends base.implementation {
       rebuild() {
         return ''
       }
@@ -227,7 +227,7 @@ describe('after a rollback, a caller of an extension', () => {
   }
 
   it('gets the old constant again, which is no lost data', async () => {
-    const { fault, change } = await replayRelease(history, notes(), extend(notes({ build: 'second' })) as never)
+    const { fault, change } = await replayRelease(history, notes(), extend(notes({ build: 'second' })))
     expect([fault, change]).toEqual([undefined, 'build() returns "second" instead of "first"'])
   })
 
