@@ -183,7 +183,7 @@ class TableCounter {
 }
 
 function toCellText(cell: unknown): string {
-  if (typeof cell !== 'object') return String(cell)
+  if (typeof cell === 'string' || typeof cell === 'bigint' || cell === undefined) return String(cell)
   if (cell instanceof Date) return Number.isNaN(cell.getTime()) ? 'invalid' : cell.toISOString()
   if (cell instanceof Uint8Array) return Buffer.from(cell).toString('base64')
   return JSON.stringify(cell, (_, part: unknown) => (typeof part === 'bigint' ? String(part) : part))
