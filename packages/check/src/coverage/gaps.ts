@@ -82,10 +82,14 @@ const gapMessages: Readonly<Record<CheckGap['kind'], (subjects: string) => strin
     `The author has declared these losses, so the results of these methods were not compared: ${losses}.`
 }
 
+/** A short check of a large contract leaves hundreds of gaps. */
+const subjectsMax = 30
+
 /** Formats gaps for users, with one line for each kind. */
 export function describeGaps(gaps: readonly CheckGap[]): readonly string[] {
   return Object.entries(gapMessages).flatMap(([kind, sentence]) => {
     const subjects = gaps.filter(gap => gap.kind === kind).map(gap => gap.example ?? gap.subject)
-    return subjects.length === 0 ? [] : [sentence(subjects.join(', '))]
+    const more = subjects.length > subjectsMax ? ` and ${subjects.length - subjectsMax} more` : ''
+    return subjects.length === 0 ? [] : [sentence(subjects.slice(0, subjectsMax).join(', ') + more)]
   })
 }
