@@ -40,7 +40,7 @@ interface InitialStateInit {
 }
 
 /** How the initial data of upgraded peers differs from that of new peers. */
-export interface InitialStateVerdict {
+interface InitialStateVerdict {
   readonly harms: readonly CheckedHarm[]
   /** The names of the data that differs, and that the class handles. */
   readonly handled: readonly string[]

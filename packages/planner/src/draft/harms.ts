@@ -23,7 +23,7 @@ import { createBadInputError } from './inputs.js'
 const checkedKinds = ['initialize', 'index', 'check'] as const
 
 /** The first part of the name of a harm. */
-export type HarmKind = (typeof checkedKinds)[number] | 'label' | 'group' | 'peer' | 'class' | 'calls' | 'translator'
+type HarmKind = (typeof checkedKinds)[number] | 'label' | 'group' | 'peer' | 'class' | 'calls' | 'translator'
 
 /** A known fault of a release. */
 export interface Harm extends AcceptedHarm {
