@@ -298,7 +298,6 @@ describe('a pause', () => {
   it('follows a loss at the first peer, which a resume then leaves behind (R28)', () => {
     const count = {
       counted: {},
-      gaps: [],
       findings: [{ check: 'rows', subject: 'comments', result: '9 rows before, 0 after' }]
     } as const
     const untested = (peer: SimulatedPeer) => (peer === rollOut.line[0] ? { count } : undefined)

@@ -18,7 +18,7 @@ import { fromStoredTestResults, toStoredTestResults } from '../src/index.js'
 const loss = createLossFinding({ kind: 'rows', name: 'comments', before: 1204, after: 0 })
 const error: Finding = { check: 'error', subject: 'GET /notes', result: 'answers with status 500' }
 const logout: Finding = { check: 'logout', subject: 'GET /me', result: 'shows that callers are logged out' }
-const counted = { counted: { tables: 1 }, gaps: [] }
+const counted = { counted: { tables: 1 } }
 
 it.each([
   ['a loss', loss, ['approval', 'declaration']],
@@ -44,7 +44,11 @@ describe('the form of Instar 0.5.0', () => {
     roundTrip: { calls: 1, unchecked: [], findings: [{ check: 'roundTrip', subject: '', result: 'it fails' } as const] }
   }
   const legacy = {
-    count: { ...counted, losses: [{ kind: 'rows', name: 'comments', before: 1204, after: 0, acceptedBy: 'authors' }] },
+    count: {
+      ...counted,
+      gaps: [],
+      losses: [{ kind: 'rows', name: 'comments', before: 1204, after: 0, acceptedBy: 'authors' }]
+    },
     replay: {
       reads: 2,
       isAccepted: true,
@@ -88,7 +92,7 @@ describe('the form of Instar 0.5.0', () => {
   it('is used if a later release has written a check that this one lacks', () => {
     const findings = [{ ...loss, check: 'later' } as unknown as Finding]
     const losses = [{ kind: 'files', name: 'data', before: 1, after: 0 } as const]
-    const { count } = fromStoredTestResults({ count: { ...counted, findings, losses } })
+    const { count } = fromStoredTestResults({ count: { ...counted, gaps: [], findings, losses } })
     expect(count?.findings.map(isBlockingFinding)).toEqual([true])
   })
 })

@@ -20,7 +20,6 @@ const comments: DataLoss = { kind: 'rows', name: 'comments', before: 1204, after
 const uploads: DataLoss = { kind: 'files', name: 'data/uploads', before: 9, after: 0 }
 const counting = (...losses: DataLoss[]): DataCount => ({
   counted: { tables: 2 },
-  gaps: [],
   findings: losses.map(createLossFinding)
 })
 const resume = { fact: 'resume', version: 2, order: '2026-02-01T00:00:00.000Z' } as const

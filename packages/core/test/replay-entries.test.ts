@@ -154,7 +154,6 @@ it.each<[string, Partial<ClassUpgrade>, number[], number]>([
   world.replay = passing
   world.count = {
     counted: {},
-    gaps: [],
     findings: [{ check: 'entries', subject: 'entries', result: '10 entries before, 7 after' }]
   }
   peer.kill()

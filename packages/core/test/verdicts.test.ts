@@ -6,7 +6,7 @@ import { createEmptyReplay, findLastDataCount, reportOpenLosses } from '../src/i
 import { classUpgrade, createVersionLog } from '../../formats/test/descriptors.js'
 import { Simulation } from './simulation.js'
 
-const counting = (...findings) => ({ count: { counted: { tables: 2 }, gaps: [], findings } })
+const counting = (...findings) => ({ count: { counted: { tables: 2 }, findings } })
 const uncounted = kind => createUntestedFinding('count', kind, 'data/shop.db', 'the count has hung')
 const results = {
   count: kind => counting(uncounted(kind)),

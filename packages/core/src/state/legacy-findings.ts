@@ -149,7 +149,7 @@ function fromStoredCount({ losses, gaps, findings, ...count }: Stored<DataCount,
     ...(acceptedBy && { acceptedBy: acceptedBy === 'authors' ? 'declaration' : 'approval' })
   }))
   const uncounted = gaps.flatMap(each => toUntestedFindings('count', `the peer has reported: ${each}`))
-  return { ...count, gaps: [], findings: addUntested(areKnown(findings) ? findings : converted, uncounted) }
+  return { ...count, findings: addUntested(areKnown(findings) ? findings : converted, uncounted) }
 }
 
 function fromStoredReplay(stored: Stored<ReplayResult, LegacyReplayFields>): ReplayResult {

@@ -26,8 +26,6 @@ export interface DataLoss {
 export interface DataCount {
   /** How many tables, rows, files and entries existed before the migration, and were compared with the result. */
   readonly counted: Readonly<Partial<Record<'tables' | 'rows' | 'files' | 'entries', number | undefined>>>
-  /** One text for each part of the data that could not be counted. Each text gives the cause, and may name tables or files. */
-  readonly gaps: readonly string[]
   readonly findings: readonly Finding[]
 }
 

@@ -44,7 +44,6 @@ export function compareInventories(
   const files = [...before.folders].reduce((total, [path, each]) => total + (isInGap(path, gaps) ? 0 : each), 0)
   return {
     counted: { tables: tables.length, rows: sumRows(tables), files },
-    gaps: [],
     findings: limitFindings(findings, declared)
   }
 }

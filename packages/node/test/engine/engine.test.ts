@@ -77,7 +77,7 @@ test('the core hears of a suspension before the first event that follows it', as
 test('the log omits the hint of a finding, because a hint quotes stored values', () => {
   const lines: string[] = []
   const findings = [{ check: 'rows', subject: 'options', result: 'lost rows', hint: 'name begins with alice' }] as const
-  const results = toStoredTestResults({ count: { counted: {}, gaps: [], findings } })
+  const results = toStoredTestResults({ count: { counted: {}, findings } })
   const entry = { type: 'rehearsed', version: 2, chainId: '', stateVersion: 1, ...results } as JournalEntry
   logEntry(pino({}, { write: line => lines.push(line) }), entry)
   expect(lines.join()).toContain('lost rows')

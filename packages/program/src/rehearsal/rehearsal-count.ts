@@ -260,7 +260,7 @@ async function evaluateCounts(
     ...findAbandonedFiles(before, after),
     ...describeUnusedDatabases(unused)
   ]
-  return { counted, gaps: [], findings: limitFindings([...others, ...losses], order.declared) }
+  return { counted, findings: limitFindings([...others, ...losses], order.declared) }
 }
 
 /**
@@ -325,7 +325,7 @@ export async function reportUncountedData(init: RehearsalContext, isSkipped: boo
   const gaps = isSkipped ? [] : (await listFoldersToCount(upgrade, 'before')).gaps
   const uncounted = gaps.map(({ name, cause }) => createUncountedFinding('inapplicable', name, cause))
   const findings = limitFindings([...(await findAbandonedDatabases(upgrade)), ...uncounted], init.counts.declared)
-  return isSkipped && findings.length === 0 ? undefined : { counted: {}, gaps: [], findings }
+  return isSkipped && findings.length === 0 ? undefined : { counted: {}, findings }
 }
 
 /** Whether a rehearsal's data count shows a loss that the authors have not declared, and that a second run of the migration might not reproduce. */

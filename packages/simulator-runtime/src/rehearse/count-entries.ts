@@ -40,14 +40,13 @@ class StalledCountError extends Error {}
 export async function countDataLostByTransform(
   init: EntryCountInit,
   transformed: CompletedTransform,
-  earlier: DataCount = { counted: {}, gaps: [], findings: [] }
+  earlier: DataCount = { counted: {}, findings: [] }
 ): Promise<DataCount> {
   const { counted, findings } = await runWhileProgressing(init, onProgress =>
     findLosses({ ...init, onProgress }, transformed)
   ).catch((error: unknown) => ({ counted: {}, findings: [describeFailure(error)] }))
   return {
     counted: { ...counted, ...earlier.counted },
-    gaps: [],
     findings: limitFindings([...earlier.findings, ...findings], init.declared)
   }
 }

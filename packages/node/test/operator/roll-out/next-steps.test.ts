@@ -77,7 +77,6 @@ describe('the dashboard', () => {
     const lose = (name: string) => {
       const count = {
         counted: {},
-        gaps: [],
         findings: [{ check: 'rows', subject: name, result: '9 rows before, 0 after' }]
       } as const
       const rehearsed = { ...peer.state.versions.get(2)!.rehearsal.passed!, count }
