@@ -6,7 +6,7 @@ import { AuthorWorkspace, fetchJson, quickReleaseOptions } from '../fixtures/rel
 
 /**
  * The file `job` stands for work in progress. An upload begins a job, and release `two` begins its background migration when it starts.
- * A release refuses to start on data with unfinished work.
+ * In a rehearsal, that migration ends at once. A release refuses to start on data with unfinished work.
  */
 const server = (release: string): string => `
 import { existsSync, writeFileSync } from 'node:fs'
@@ -14,7 +14,7 @@ import { createServer } from 'node:http'
 const [data, port] = process.argv.slice(2)
 const job = data + '/job'
 if (existsSync(job)) process.exit(1)
-if ('${release}' === 'two') writeFileSync(job, 'migration')
+if ('${release}' === 'two' && !process.env.INSTAR_REHEARSAL) writeFileSync(job, 'migration')
 createServer((request, response) => {
   if (request.url === '/idle' && existsSync(job)) response.statusCode = 503
   request.resume().on('end', () => {

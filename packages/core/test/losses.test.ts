@@ -124,7 +124,7 @@ describe('a loss (R28)', () => {
 
   it.each<[string, Partial<StateRehearsalSummary>, number]>([
     ['is cleared by a whole count without it', { count: counting() }, 2],
-    ['is cleared by a count with only a warning', { count: counting({ ...comments, kind: 'fewFiles' }) }, 2],
+    ['is cleared by a count with only a warning', { count: counting({ ...comments, isTemporary: true }) }, 2],
     [
       'outlasts a count with a new omission',
       { count: { ...counting(), findings: [createUntestedFinding('count', 'inapplicable', 'db', 'it is down')] } },

@@ -114,6 +114,7 @@ describe('the count (R28)', () => {
       folders({ data: 2 }),
       'data/uploads: 3 files before, 0 after'
     ],
+    ['one file', folders({ 'data/a': 100 }), folders({ 'data/a': 99 }), 'data/a: 100 files before, 99 after'],
     ['uploads in a folder each', folders(shards(1)), folders({}), 'data/uploads: 6 files before, 0 after'],
     ['uploads in many full folders', folders(shards(9)), folders(shards(1)), 'data/uploads: 54 files before, 6 after'],
     [
@@ -201,12 +202,6 @@ describe('the count (R28)', () => {
       folders({ 'data/app': 9 }),
       app({ notes: 9 }),
       '(replacedData) data/app: 9 files before, 0 after, replaced by data/app.db'
-    ],
-    [
-      'a few files',
-      folders({ 'data/a': 100 }),
-      folders({ 'data/a': 99 }),
-      '(fewFiles) data/a: 100 files before, 99 after'
     ],
     [
       'the assets of an old version',

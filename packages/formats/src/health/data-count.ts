@@ -9,7 +9,7 @@ import { acceptFindings, isBlockingFinding, type Finding } from './findings.js'
 
 /** Data that existed in the copy of the state before the migration, and is missing afterwards. */
 export interface DataLoss {
-  readonly kind: 'database' | 'entries' | 'rows' | 'files' | 'cells' | 'variety' | 'fewFiles'
+  readonly kind: 'database' | 'entries' | 'rows' | 'files' | 'cells' | 'variety'
   /** The name under which the authors can declare the loss, such as `comments`, `users.email` or `data/uploads`. */
   readonly name: string
   /** The number of entries, rows, files or filled cells before the migration. If a whole database is lost, its size in bytes. */
@@ -81,7 +81,7 @@ export function createLossFinding({ kind, name, before, after, hint, isTemporary
       ? `a database of ${formatSize(before)} stays behind with the old image`
       : kind === 'variety'
         ? `${describeAmount(before, 'cells')} varied before, and are all equal after`
-        : `${describeAmount(before, kind === 'fewFiles' ? 'files' : kind)} before, ${groupDigits(after)} after`
+        : `${describeAmount(before, kind)} before, ${groupDigits(after)} after`
   const found = { subject: name, result, amounts: { before, after } }
   if (isTemporary === true) return { check: 'temporaryData', ...found }
   if (replacedBy === undefined) return { check: kind, ...found, ...(hint !== undefined && { hint }) }

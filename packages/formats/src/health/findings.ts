@@ -69,7 +69,6 @@ const checks = {
   emptiedCells: { test: 'count', rule: warning, text: 'a column has lost a few values' },
   temporaryData: { test: 'count', rule: warning, text: 'temporary data is gone' },
   replacedData: { test: 'count', rule: warning, text: 'data is replaced by a copy or a conversion' },
-  fewFiles: { test: 'count', rule: warning, text: 'a few files are missing' },
   storedEntry: { test: 'entries', rule: regression, text: 'readEntry fails' },
   exposed: { test: 'replay', rule: regression, text: 'a stranger gets private content' },
   error: { test: 'replay', rule: regression, text: 'a route fails' },

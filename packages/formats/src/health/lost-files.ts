@@ -1,7 +1,4 @@
 // Finds lost files. A file is missing if no folder has gained its content, and no new file has taken its place.
-//
-// Programs delete a few of their own files at most upgrades. So missing files stop a release only if they are a tenth of a folder of three
-// or more. All other missing files are reported.
 
 import type { DataLoss } from './data-count.js'
 import { isInGap, type DataInventory, type FileDigest, type InventoryGap } from './inventory.js'
@@ -145,20 +142,15 @@ function describeFolders(folders: readonly Folder[]): DataLoss[] {
   if (folders.every(each => each.missing === 0)) return []
   const [files, missing] = [sumSubfolders(folders, 'files'), sumSubfolders(folders, 'missing')]
   const children = Map.groupBy(files.keys(), path => (path === '.' ? '' : toParentPath(path)))
-  const isMany = (lost: number, all: number): boolean => all >= 3 && 10 * lost >= all
   const searchBelow = (parent: string): DataLoss[] =>
     (children.get(parent) ?? []).flatMap((name): DataLoss[] => {
       const [before = 0, lost = 0] = [files.get(name), missing.get(name)]
       if (lost === 0) return []
       const inner = searchBelow(name)
-      const stopping = inner.filter(each => each.kind === 'files')
-      const restLost = lost - sum(stopping.map(each => each.before - each.after))
-      const isRestLost = isMany(restLost, before - sum(stopping.map(each => each.before)))
-      const own = { name, before, after: before - lost }
-      if (isMany(lost, before) && (isRestLost || stopping.length > subfoldersMax)) return [{ kind: 'files', ...own }]
-      const few = inner.filter(each => each.kind === 'fewFiles')
-      if (few.length <= subfoldersMax && sum(few.map(each => each.before - each.after)) === restLost) return inner
-      return [...stopping, { kind: 'fewFiles', name, before, after: before - restLost }]
+      if (inner.length > subfoldersMax) return [{ kind: 'files', name, before, after: before - lost }]
+      const rest = before - sum(inner.map(each => each.before))
+      const restLost = lost - sum(inner.map(each => each.before - each.after))
+      return restLost === 0 ? inner : [{ kind: 'files', name, before: rest, after: rest - restLost }, ...inner]
     })
   return searchBelow('.')
 }

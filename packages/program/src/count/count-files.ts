@@ -37,6 +37,7 @@ interface File extends Entry {
 
 type Report = (line: CounterOutputLine) => void
 
+const lockFile = /(^|\.)(lock|lck)$/i
 const progressEveryMs = 1000
 /** The files that get a digest, beginning at the top, and how much of each the digest covers. */
 const digestLimits = { files: 200_000, bytes: 4096 }
@@ -119,7 +120,7 @@ function searchFolders({ folders, foldersMax }: CounterRequest, report: Report, 
     }
     const isInTemporaryFolder = nameSuggestsTemporaryData(name)
     const { files = [], temporary } = Object.groupBy(omitDatabaseFiles(all), each =>
-      !isInTemporaryFolder && nameSuggestsTemporaryData(each.name) ? 'temporary' : 'files'
+      !isInTemporaryFolder && (nameSuggestsTemporaryData(each.name) || lockFile.test(each.name)) ? 'temporary' : 'files'
     )
     reportFiles(name, files)
     // These files get a folder of their own, whose name marks their loss as harmless.

@@ -146,7 +146,7 @@ it('follows files by their content, so that new files hide no deleted ones', () 
 })
 
 it('only reports temporary files that lie beside other files', () => {
-  const [before, after] = [count(writeFiles('a b c x.tmp y.tmp z.tmp')), count(writeFiles('a b c'))]
+  const [before, after] = [count(writeFiles('a b c x.tmp app.lock')), count(writeFiles('a b c'))]
   expect(compareInventories(before, after, { declared: [] }).findings).toMatchObject([{ check: 'temporaryData' }])
 })
 

@@ -32,7 +32,7 @@ it(
   'repeats a failed migration on a fresh copy, if the old release has left work there',
   needs('bubblewrap'),
   async () => {
-    // The old release runs on the copy only if there are enough files to count.
+    // The old release runs on the copy only if there are files to count.
     const beginJob =
       'cd $0; mkdir -p uploads; touch uploads/a uploads/b uploads/c; [ -z "$INSTAR_REHEARSAL" ] || touch job; exec sleep 600'
     const isReady = 'test -e $0/uploads/c && test -z "$INSTAR_REHEARSAL" -o -e $0/job'
