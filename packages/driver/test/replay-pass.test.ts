@@ -6,7 +6,10 @@ afterEach(() => void vi.useRealTimers())
 
 /** Sends 50 reads that take two seconds each, and returns how many the pass has got to. */
 async function countAsked(response) {
-  const send = () => Promise.resolve(vi.advanceTimersByTime(2000) && response)
+  const send = () => {
+    vi.advanceTimersByTime(2000)
+    return Promise.resolve(response)
+  }
   const reads = Array.from({ length: 50 }, () => ({ send }))
   const pace = { ...defaultReplayTiming, signal: new AbortController().signal }
   const results = await runReplayPass(reads, pace, (read, pass) =>

@@ -14,9 +14,9 @@ import {
   splitReleaseNotes,
   versionEntryOf,
   type AcceptedHarm,
+  type Descriptor,
   type VersionLog
 } from '@instar/formats'
-import type { ReleaseDraft } from './draft-upgrade.js'
 import { createBadInputError } from './inputs.js'
 
 /** The kinds of harm that only the check of a release finds. */
@@ -44,11 +44,11 @@ export function toHarmName(kind: HarmKind, subject = ''): string {
  * @param accepted the values of `--accept`
  * @throws InstarError `HarmNotAccepted` with all harms that `accepted` lacks, or `BadInput` if an accepted name matches no harm
  */
-export function acceptHarms(
-  draft: ReleaseDraft,
+export function acceptHarms<Draft extends { readonly descriptor: Descriptor; readonly log: VersionLog }>(
+  draft: Draft,
   found: readonly Harm[],
   accepted: readonly string[] = []
-): ReleaseDraft {
+): Draft {
   const harms = [...new Map(found.map(each => [`${each.name} ${each.text}`, each])).values()]
   const unmatched = [...new Set(accepted)].filter(name => !harms.some(each => each.name === name))
   const open = harms.filter(each => !accepted.includes(each.name))
