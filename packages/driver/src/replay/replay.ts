@@ -212,7 +212,8 @@ export async function replayReads(
     return mayVary === true ? { ...repeated, preserves: undefined } : repeated
   })
   const compared = [...first.filter(each => !differing.includes(each)), ...again.values()]
-  if (compared.length === 0) return createEmptyReplay('undecided', 'the new release has stopped responding')
+  if (compared.length === 0 && baselines.length > 0)
+    return createEmptyReplay('undecided', 'the new release has stopped responding')
   const routes = [...new Set(compared.map(each => each.read.route))]
   const exposed = await findExposedReads(
     baselines,
