@@ -141,6 +141,6 @@ test(
     expect(await author.succeed(`release compose.yaml ${quickReleaseOptions}`)).toMatch(
       /The rehearsal was skipped[^]*Not tested: \S+ skipped the rehearsal, because /
     )
-    expect(await author.succeed('status')).toContain('because the rehearsal was skipped: ')
+    expect(await author.succeed('status')).toContain('nothing was replayed, because ')
   }
 )

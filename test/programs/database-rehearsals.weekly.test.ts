@@ -77,37 +77,39 @@ test.for([
     '/usr/lib/postgresql/18/bin/postgres',
     /the server of PostgreSQL 18 is missing/
   ]
-] as const)('%s skips the rehearsal, and the upgrade goes on', options, async ([, use, hidden, why]) => {
+] as const)('%s gets no rehearsal, and asks only if one would apply', options, async ([, use, hidden, why]) => {
   const words = ['--set', `sandbox.read=${timescaleRoot}`, '--set', `sandbox.hide=${timescaleRoot}${hidden}`]
-  const { bind, release, reaches, reports } = await startNotes(
+  const { bind, release, reaches, reports, approveWithoutVerdict } = await startNotes(
     { bin: `${timescaleRoot}/usr/lib/postgresql/18/bin` },
     ...words
   )
   await bind(use)
   await release()
+  if (use === 'own') await approveWithoutVerdict(why)
   await reaches('trial')
   await reports(why)
 })
 
 test('a release is not blamed for an extension that only the real server has', options, async () => {
-  const { release, reaches, reports } = await startNotes()
+  const { release, reaches, reports, approveWithoutVerdict } = await startNotes()
   await release(
     `do $$ begin if current_setting('full_page_writes') = 'off' then create extension elsewhere; end if; end $$`
   )
+  await approveWithoutVerdict(/this machine lacks an extension/)
   await reaches('trial')
   await reports(/this machine lacks an extension/)
 })
 
 test(
-  'a disk without room for the server skips the rehearsal',
+  'a disk without room for the server leaves the rehearsal without a verdict',
   { ...options, ...needs('PostgreSQL', 'bubblewrap', 'root') },
   async () => {
-    const { author, peer, release, reaches, reports } = await startNotes()
+    const { author, peer, release, reaches, approveWithoutVerdict } = await startNotes()
     const disk = await mountSmallDisk(author.path('peer-1/scratch'), 30)
     onTestFinished(() => disk.unmount())
     await release()
+    await approveWithoutVerdict(/temporary server: it needs .* of disk space/)
     await reaches('trial')
-    await reports(/temporary server: it needs .* of disk space/)
     expect(await fetchJson(peer, '/')).toBe('two|migrated|new')
   }
 )

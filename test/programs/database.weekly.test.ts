@@ -21,9 +21,10 @@ test(
 const withPeer = { ...needs('PostgreSQL', 'bubblewrap'), timeout: 300_000 }
 
 test('rows, files and version stay if PostgreSQL cannot restore its dump', withPeer, async () => {
-  const { sql, peer, release, reaches, reports } = await startNotes()
+  const { sql, peer, release, reaches, reports, approveWithoutVerdict } = await startNotes()
   sql(unrestorableSql)
   await release()
+  await approveWithoutVerdict(/relation "notes" does not exist/)
   await reaches('trial')
   await reports(/skipped the program.*relation "notes" does not exist.*a rollback may fail/)
   await peer.control.rollBack(2)

@@ -76,6 +76,11 @@ export async function startNotes(options?: Parameters<typeof startPostgresql>[0]
     },
     reaches: (phase: string) =>
       peer.until(phase, ({ versions }) => versions.some(each => each.version === 2 && each.phase === phase), 300_000),
+    /** Waits until the rehearsal has no verdict for this cause, and approves the version. */
+    approveWithoutVerdict: async (cause: RegExp) => {
+      await peer.until(`has no verdict: ${cause}`, ({ versions }) => cause.test(versions.at(-1)?.doubt ?? ''), 300_000)
+      await peer.control.approve(2)
+    },
     /** Waits until a problem or a warning in the peer's status matches the pattern. */
     reports: (pattern: RegExp) =>
       peer.until(`reports ${pattern}`, ({ problems, warnings = [] }) =>

@@ -66,7 +66,7 @@ describe('a bad release that passes its health check', options, () => {
     await visit(peer, 'GET /bye')
     await browse(peer)
     expect(await author.fail(1, `release no-orders ${quickReleaseOptions}`)).toContain('empty list')
-    expect(await author.succeed('status')).toMatch(/left out: .*end a session \(.*GET \/bye/)
+    expect(await author.succeed('status')).toMatch(/GET \/bye.*: not replayed, because .*end a session/)
   })
 })
 

@@ -37,6 +37,14 @@ it('keeps subjects and results out of the public text, and hints out of both tex
   })
 })
 
+it('names the remedy of a missing verdict, after all failures', () => {
+  const hung = createUntestedFinding('count', 'undecided', 'db', 'it hangs', 'Restart it.')
+  expect(describeFindings([hung, error])).toMatchObject({
+    code: 'replay',
+    withOutput: expect.stringMatching(/status 500; db: not counted, because it hangs \(Restart it\)$/)
+  })
+})
+
 describe('the form of Instar 0.5.0', () => {
   const results = {
     count: { ...counted, findings: [{ ...loss, acceptedBy: 'declaration' } as const] },

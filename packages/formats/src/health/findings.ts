@@ -6,6 +6,7 @@
 //
 // The subject and the result of a finding reveal what a peer stores. So an announcement contains only the text of the check's row.
 
+import { stripFullStop } from '../format.js'
 import type { Reason } from '../reason.js'
 
 /** The problem that one check has found with one subject. It contains no header, query string or stored value, except in `hint`. */
@@ -20,7 +21,7 @@ export interface Finding {
   readonly result: string
   /** The amount of data before and after the migration. Only a count sets it. */
   readonly amounts?: { readonly before: number; readonly after: number } | undefined
-  /** Advice for this peer's operator. It may quote stored values, so it never leaves the peer. */
+  /** Advice for this peer's operator. That of a loss may quote stored values, so it never leaves the peer. */
   readonly hint?: string | undefined
   /** Set once the finding no longer stops the release. */
   readonly acceptedBy?: Acceptance | undefined
@@ -190,6 +191,13 @@ export function describeFinding(finding: Finding): string {
   return subject === '' ? text : `${subject}${isUntested || test === 'count' ? ':' : ''} ${text}`.trim()
 }
 
+/** The hint of a missing verdict quotes no stored value, so it may go wherever the subject goes. */
+function describeWithRemedy(finding: Finding): string {
+  const { hint } = finding
+  const hasRemedy = hint !== undefined && ruleOf(finding).kind === 'undecided'
+  return hasRemedy ? `${describeFinding(finding)} (${stripFullStop(hint)})` : describeFinding(finding)
+}
+
 const shownMax = 3
 
 /**
@@ -204,7 +212,7 @@ export function describeFindings(findings: readonly Finding[]): Reason | undefin
   const clauses = [...groups].map(([name, own]) => {
     // Show one finding of each check before all others, so that many findings of one check do not hide the other checks.
     const firsts = own.filter((each, at) => own.findIndex(other => other.check === each.check) === at)
-    const shown = [...new Set([...firsts, ...own])].slice(0, shownMax).map(describeFinding)
+    const shown = [...new Set([...firsts, ...own])].slice(0, shownMax).map(describeWithRemedy)
     const more = own.length > shownMax ? [`and ${own.length - shownMax} more`] : []
     const { code, frame } = tests[name]
     const words = frame(firsts.map(each => checks[each.check].text).join('; '))

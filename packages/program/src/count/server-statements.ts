@@ -29,7 +29,7 @@ export interface DatabaseServerAccess {
   readonly declared: readonly DeclaredRows[]
 }
 
-const checkServer = "Read the database server's output with `instar logs`."
+const checkServer = "Read the database server's output with `instar log`."
 const checkMachine = 'Check the free memory and the load of this machine.'
 
 /** The reasons why data could not be counted. None quotes the output of a database client. */
