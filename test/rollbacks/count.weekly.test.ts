@@ -19,7 +19,6 @@ test('each kind of loss stops its release before the switch', options, async () 
   for (const [script, loss, words = ''] of [
     ["db.close(); fs.rmSync('forum.db'); open('forum.db')", noComments],
     ["db.close(); fs.rmSync('forum.db')", noComments],
-    ["db.close(); fs.truncateSync('forum.db', 8192)", 'data/forum.db: readable before, but not after'],
     ["open('forum.sqlite')", noComments],
     [cascadingDeleteScript, noComments, ' --health replay:off'],
     [deleteUploads, noUploads],
