@@ -94,11 +94,18 @@ const error = { check: 'error', subject: 'GET /notes', result: 'answers with sta
 it.for([
   ['a loss', counting(comments)],
   ['a failing route', { replay: { reads: 1, findings: [error] } }]
-])('the approval of a missing verdict does not accept %s that the next attempt finds', ([, found]) => {
-  const { settle, approve, announced } = release([results.replay('undecided'), results.replay('undecided'), found])
+])('stops for %s that a later attempt finds', ([, found]) => {
+  const { settle, announced } = release([results.replay('undecided'), results.replay('undecided'), found])
+  expect([settle(180_000), announced()?.isCaught]).toEqual([1, true])
+})
+
+it('keeps a missing verdict through a restart that empties the sample, until a replay compares reads', () => {
+  const [undecided, empty] = [results.replay('undecided'), results.replay('inapplicable')]
+  const { peer, settle, attempts } = release([undecided, undecided, empty, { replay: { reads: 1, findings: [] } }])
   settle()
-  approve()
-  expect([settle(), announced()?.isCaught]).toEqual([1, true])
+  peer.kill()
+  peer.boot()
+  expect([settle(), attempts(), settle(180_000)]).toEqual([1, 3, 2])
 })
 
 it('reports all losses at once beside a missing verdict, and one approval accepts them', () => {

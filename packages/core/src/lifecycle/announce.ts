@@ -18,7 +18,8 @@ import {
   reasonCharactersMax,
   type ReasonFormatter,
   takeFirst,
-  updatesPerAnnouncementMax
+  updatesPerAnnouncementMax,
+  isOpenFailure
 } from '@instar/formats'
 import { findDivergedVersion, lowestRunnableVersion } from '../state/history.js'
 import type { Now } from '../now.js'
@@ -48,7 +49,7 @@ import {
   isVersionOfOtherChannel
 } from '../state/upgrade-path.js'
 import { createSkipReason } from '../state/skips.js'
-import { explainBlockingFindings } from '../state/rehearsal-summary.js'
+import { listFindings } from '../state/rehearsal-summary.js'
 import { committedInstarRelease } from '../hosting/instar-releases.js'
 import { isWaitCode } from '../problems/advice.js'
 import { explainPhase, findWait } from './find-wait.js'
@@ -230,7 +231,7 @@ function buildPastFailuresField(state: PeerState): Pick<AnnouncementContent, 'pa
       return pastFailure === undefined || isVersionOfOtherChannel(state, version) ? [] : [{ version, ...pastFailure }]
     // This peer has skipped the version, but other peers may still install it. So if the version or its rehearsal had failed here, keep
     // announcing that failure. The other peers then pause until the version is resumed.
-    const phase = pastFailure?.phase ?? (explainBlockingFindings(rehearsal.passed) && 'failed')
+    const phase = pastFailure?.phase ?? (listFindings(rehearsal.passed).some(isOpenFailure) ? 'failed' : undefined)
     return phase === undefined ? [] : [{ version, phase, ...buildAnnouncementFieldsAboutResume(state, version) }]
   })
   if (failures.length === 0) return {}

@@ -87,11 +87,15 @@ export function mergeTestResults(
   const { routes = [], ...replay } = next.replay ?? { reads: 0, findings: [] }
   const listUncounted = (count?: DataCount) => count?.findings.filter(isUntestedFinding).map(describeFinding) ?? []
   const hasCountedLess = listUncounted(next.count).some(each => !listUncounted(last?.count).includes(each))
+  // A restart empties the sample of reads. That must not turn a missing verdict into a pass.
+  const hasReplayed = replay.reads > 0 || replay.findings.some(isBlockingFinding)
+  const keepsLastReplay =
+    !hasReplayed && last?.replay?.findings.some(each => isUndecided(each) && isBlockingFinding(each))
   const merged = omitUndefined({
     unrehearsed: next.unrehearsed,
     count: keepUntestedFindings(next.count, last?.count, () => !hasCountedLess),
     // A rehearsal that the operator starts reads all entries of a class, so it always tests them again.
-    replay: keepUntestedFindings(next.replay && replay, last?.replay, each =>
+    replay: keepUntestedFindings(keepsLastReplay ? undefined : next.replay && replay, last?.replay, each =>
       each.check === 'storedEntry' ? !replay.findings.some(isUndecided) : routes.includes(each.subject)
     ),
     roundTrip: next.roundTrip
@@ -153,8 +157,6 @@ export function acceptRehearsalFindings(
   by: 'approval' | 'resume'
 ): void {
   const { passed } = progress.rehearsal
-  // A rehearsal without a verdict is not stored, so it must run again to be accepted.
-  progress.rehearsal.retryMonoMs = 0
   if (passed === undefined || !listFindings(passed).some(each => isBlockingFinding(each) && ruleOf(each)[by])) return
   recordRehearsalResult(context, progress, { ...passed, ...acceptTestResults(passed, by) })
 }

@@ -16,7 +16,6 @@ import {
   isUpgradeFailurePermanent,
   omitUndefined,
   publicTextOf,
-  type Reason,
   type ReasonOrText,
   resolveHealthPolicy,
   serviceTraitsOf,
@@ -145,7 +144,9 @@ function lacksRehearsal(state: PeerState, progress: VersionProgress, now: Now): 
   // anyway. A rehearsal also needs the code of the running version, to compare the two.
   const isImpossible =
     (state.host.status === 'down' && isInRestartLoop({ state, now })) || state.givesUpLostCode === true
-  return isNeeded && !isImpossible && findValidRehearsal(state, progress) === undefined
+  const passed = findValidRehearsal(state, progress)
+  const isUndecided = explainBlockingFindings(passed) !== undefined && !listFindings(passed).some(isOpenFailure)
+  return isNeeded && !isImpossible && (passed === undefined || isUndecided)
 }
 
 /** Whether the upgrade or its rollback runs the author's code over the whole state, or gives that state other collections. */
@@ -293,7 +294,7 @@ export function recordStateRehearsal(context: StepContext, progress: VersionProg
   }
 }
 
-/** Stores a rehearsal that has a verdict, or whose missing verdict is accepted. Any other rehearsal is repeated. */
+/** Stores the result of a rehearsal. Without a verdict, the rehearsal is repeated, and its second result stops the version. */
 function judgeRehearsal(context: StepContext, progress: VersionProgress, rehearsed: StateRehearsalSummary): void {
   const { state } = context
   const { version, rehearsal } = progress
@@ -316,26 +317,26 @@ function judgeRehearsal(context: StepContext, progress: VersionProgress, rehears
   const isApproved = isExcused || isCheckWaivedByOperator(progress, 'rehearsal')
   const results = isApproved && !hasFailed ? acceptTestResults(merged, 'approval') : merged
   const undecided = hasFailed ? undefined : explainBlockingFindings(results)
-  if (undecided !== undefined) {
-    const reason = doubt && unrehearsed ? createFailureReason(doubt, unrehearsed.result) : undecided
+  if (undecided !== undefined && doubt !== undefined && unrehearsed !== undefined) {
     // A program that has not started has had its second try within the rehearsal.
-    return retryWithoutVerdict(context, progress, reason, doubt === undefined && rehearsal.attempt === 0)
+    planRetry(context, progress, inconclusiveRetries)
+    Object.assign(rehearsal, { doubt: createFailureReason(doubt, unrehearsed.result), passed: undefined })
+  } else if (undecided !== undefined && rehearsal.attempt === 0 && explainBlockingFindings(last) === undefined) {
+    // The first retry needs no person.
+    planRetry(context, progress, state.config.timing)
+    Object.assign(rehearsal, { cause: undecided, passed: undefined })
+  } else {
+    if (unrehearsed === undefined) setIsolationCauses(context, undefined)
+    if (undecided === undefined)
+      Object.assign(rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined, doubt: undefined })
+    else planRetry(context, progress, inconclusiveRetries)
+    recordRehearsalResult(context, progress, { ...rehearsed, ...results })
   }
-  if (unrehearsed === undefined) setIsolationCauses(context, undefined)
-  Object.assign(rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined, doubt: undefined })
-  recordRehearsalResult(context, progress, { ...rehearsed, ...results })
 }
 
-/** Plans the next attempt. Only the first retry is quiet: afterwards the version is inconclusive, and needs a person. */
-function retryWithoutVerdict(
-  { state, now }: StepContext,
-  { rehearsal }: VersionProgress,
-  reason: Reason,
-  isFirst: boolean
-): void {
-  const backoffMs = computeBackoffMs(isFirst ? state.config.timing : inconclusiveRetries, ++rehearsal.attempt)
-  const [cause, doubt] = isFirst ? [reason, undefined] : [undefined, reason]
-  Object.assign(rehearsal, { retryMonoMs: now.monoMs + backoffMs, cause, doubt, passed: undefined })
+function planRetry({ now }: StepContext, { rehearsal }: VersionProgress, backoff: typeof inconclusiveRetries): void {
+  const retryMonoMs = now.monoMs + computeBackoffMs(backoff, ++rehearsal.attempt)
+  Object.assign(rehearsal, { retryMonoMs, cause: undefined, doubt: undefined })
 }
 
 function maybeGiveUpSample(context: StepContext, progress: VersionProgress, cause: ReasonOrText): void {
