@@ -227,6 +227,21 @@ describe('the count (R28)', () => {
     expect([findings.map(each => each.check), counted.rows]).toEqual([checks, 0])
   })
 
+  it.each([
+    [100, 10],
+    [100, 60],
+    [100, 90],
+    [3, 2]
+  ])(
+    'passes %i values that become references to a lookup table of %i, and stops without the references',
+    (rows, names) => {
+      const [ids, authors] = [range(rows).map(i => i % names), { name: texts('author', names) }]
+      const before = app({ books: { ...posts(rows), author: ids.map(id => `author ${id}`) } })
+      const stops = books => listFindings(before, app({ books, authors })).some(each => !each.startsWith('('))
+      expect([stops({ ...posts(rows), author_id: ids }), stops(posts(rows))]).toEqual([false, true])
+    }
+  )
+
   it('finds a loss beside a part that it has not counted', () => {
     expect(
       listFindings(databases({ a: { posts: 5 }, ab: { users: 6 } }), databases({}, { a: 'inapplicable' }))

@@ -262,9 +262,9 @@ function findSuccessors(loss: Loss, siblings: readonly Loss[], source: Source, o
       : isDistinctive(loss.column) && other.column.isKey !== true
   const copy = loss.cells === loss.column.filled ? outcome.listCopies(loss).find(isCopy) : undefined
   if (copy !== undefined) return [copy]
-  // A column of which most values have moved unchanged was not converted.
-  if (2 * loss.open < loss.cells) return []
   const fresh = homes.flatMap(each => outcome.gainsByTable.get(each) ?? []).filter(each => each.open === each.cells)
+  // A column of which most values have moved unchanged was not converted. But a lookup table holds each value only once.
+  if (2 * loss.open < loss.cells) return fresh.filter(each => repeatsLike(each, loss))
   const columns = findConvertedColumns(
     loss,
     siblings,
@@ -276,6 +276,13 @@ function findSuccessors(loss: Loss, siblings: readonly Loss[], source: Source, o
     if (rows.length > 0) return rows
   }
   return []
+}
+
+/** Whether a new column repeats its values exactly as a lost one did, as the references to a lookup table do. */
+function repeatsLike(gain: Values, loss: Values): boolean {
+  const [one, other] = [gain.column.profile, loss.column.profile]
+  if (one === undefined || other === undefined || gain.cells !== loss.cells) return false
+  return other.distinct < other.cells && one.distinct === other.distinct && one.commonest === other.commonest
 }
 
 /** Whether a gain is more than the cells of the rows that a table has added to its own. */

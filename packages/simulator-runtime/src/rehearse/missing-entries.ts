@@ -1,5 +1,6 @@
 // Finds the entries that a transform has lost. An entry is *missing* if an entry-by-entry transform has dropped it, or if a transform in
-// one piece has not written its key. A missing entry is lost, unless it has expired or `content-search.ts` finds its content.
+// one piece has not written its key. A missing entry is lost, unless it has expired, `content-search.ts` finds its content, or it
+// only holds the number of entries of a table.
 //
 // A transform in one piece can also convert an entry beyond recognition while it moves it. So it has lost at most as many entries as a
 // table has shrunk by, and none if another table has grown by that number instead.
@@ -68,8 +69,14 @@ export async function findLostEntries(states: TransformedStates): Promise<{ loss
   const missing = await markMissingEntries(states, tables, shortfallOf)
   if (missing.bytes > 0) {
     const search = await searchOtherEntries(states, missing)
+    const sizes = new Set<unknown>([
+      0,
+      ...tables.list().flatMap(each => (each.name === sharedTableName ? [] : each.before))
+    ])
+    const isSize = (entry: StoredEntry): boolean =>
+      tables.find(entry).name === sharedTableName && sizes.has(parseValue(entry[1]))
     await forEachOldEntry(states.old, missing, (entry, isMissing) => {
-      if (!isMissing || search.isFound(entry)) return
+      if (!isMissing || search.isFound(entry) || isSize(entry)) return
       const shortfall = shortfallOf(tables.find(entry))
       shortfall.lost++
       shortfall.areKeysReused &&= search.isKeyReused(entry[0])

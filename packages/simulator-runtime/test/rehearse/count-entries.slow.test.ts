@@ -91,6 +91,13 @@ describe('the count of a transform by entries', () => {
     expect(await losses(users, dropping(dropped))).toEqual(expected)
   })
 
+  it.each([
+    [100, []],
+    [99, ['entries 1 → 0']]
+  ])('accepts a dropped counter only if it is the size of a sublevel: %i', async (size, expected) => {
+    expect(await losses({ ...users, size }, dropping(0))).toEqual(expected)
+  })
+
   it('keeps an entry that another call fetches, but not one that fetches only itself', async () => {
     const entries: EntriesTransform['entries'] = async ({ key }, { oldState, newState }) => {
       const fetched = await oldState.get(key === 'name' ? 'address' : key)
