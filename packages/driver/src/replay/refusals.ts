@@ -45,17 +45,21 @@ const refusalWords =
 const pageFrame = /<(nav|header|footer|aside|script|style)\b[^]*?(?:<\/\1|$)/gi
 const pageRedirect = /http-equiv=["']?refresh/i
 
-/** Finds out which of a stranger's requests the running release refuses. */
+/**
+ * Finds out which of a stranger's requests the running release refuses.
+ * @param isRepair set if the running release is broken. It may then fail a route for everyone, so only 401 and 403 count
+ */
 export async function recordRefusals(
   strangers: readonly StrangerRead[],
   target: ReplayTarget,
-  pace: ReplayTiming
+  pace: ReplayTiming,
+  isRepair = false
 ): Promise<Refusals> {
   const asked = strangers.filter(each => !isHarmlessRoute(each.route))
   const responses = await runPassAfterStart(asked, pace, async (read, pass) =>
     summariseResponse(await createReadSender(target, pace.hangMs, pass)(read), 0)
   )
-  const refused = asked.filter(each => isRefusal(each, responses.get(each)))
+  const refused = asked.filter(each => isRefusal(each.isExact && !isRepair, responses.get(each)))
   return { refused, shown: new Set([...responses.values()].flatMap(each => [...(each.content?.phrases ?? [])])) }
 }
 
@@ -63,7 +67,7 @@ export async function recordRefusals(
  * A class refuses a caller with the error `Failed`, whose status is 422. That error, a redirect and "not found" can also be due to a missing
  * parameter, so they count only for an exact request.
  */
-function isRefusal({ isExact }: StrangerRead, response: ResponseSummary | undefined): boolean {
+function isRefusal(isExact: boolean, response: ResponseSummary | undefined): boolean {
   if (response === undefined) return false
   const { status } = response
   return isExact

@@ -2,7 +2,7 @@
 //
 // Nobody can tell a long id from a token, or a word from a password. So the rules list what stays, and everything else goes:
 //
-// - A path keeps the words that the name of its route shows, and short numbers. A path with another part, such as a UUID, is not kept.
+// - A path keeps names of up to three words, and short numbers. A path with another part, such as a UUID, is not kept.
 // - A query string keeps only short numbers, and none whose name suggests a secret.
 // - Arguments keep their structure, their booleans, and numbers that are shorter than a PIN.
 // - Only the headers that select a site or a format stay. No body or gRPC message does.
@@ -18,6 +18,9 @@ const textCharactersMax = 200
 const argumentBytesMax = 256
 const parametersMax = 8
 const shortNumber = /^\d{1,5}$/
+/** Matches up to three words, as in `users`, `v2`, `sign-in` and `listOpenOrders`. A random token mixes its cases and digits more often. */
+const plainName =
+  /^[_$@~]?(?:[A-Z]{2,8}|[A-Za-z][a-z]{0,19})(?:[-_][A-Za-z][a-z]{0,19}|(?<=[a-z]{2})[A-Z][a-z]{1,19}){0,2}\d?$|^[/.]?$/
 const argumentNumberMax = 999
 const secretName = new RegExp(`${credentialHeaderPattern.source}|pass|pwd|pin|otp|code|secret|sig`, 'i')
 
@@ -129,5 +132,5 @@ function toGuessableValue(value: Argument, name = ''): Argument {
 }
 
 function isPlainName(name: string): boolean {
-  return toRoutePattern(name) === name
+  return plainName.test(name) && toRoutePattern(name) === name
 }

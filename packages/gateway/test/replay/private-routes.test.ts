@@ -30,8 +30,13 @@ function restart(table: PrivateRouteTable): PrivateRouteTable {
   return next
 }
 
-async function replay(strangers: StrangerRead[], running: ReplayTarget, next: ReplayTarget): Promise<string[]> {
-  const refusals = await recordRefusals(strangers, running, pace)
+async function replay(
+  strangers: StrangerRead[],
+  running: ReplayTarget,
+  next: ReplayTarget,
+  isRepair = false
+): Promise<string[]> {
+  const refusals = await recordRefusals(strangers, running, pace, isRepair)
   const empty = { ...createEmptyReplay('inapplicable', ''), findings: [] }
   const { findings } = await addExposedRoutesToResult(empty, refusals, [], next, pace)
   return findings.map(each => `${each.check} ${each.subject}`)
@@ -43,6 +48,7 @@ describe('the stored request', () => {
   it.each([
     ['/letters/42.json?page=2', '/letters/42.json?page=2', true],
     ['/letters?api_key=1234&pin=1234&p=hunter&q=my+diagnosis&id=7', '/letters?id=7', false],
+    ['/api/v2/sign-in/listOpenOrders/', '/api/v2/sign-in/listOpenOrders/', true],
     ['/cards/4111111111111111', '/cards/1', false]
   ])('for %s has the URL %s', (url, kept, isExact) => {
     expect(toStrangerRequest({ ...read, url })).toMatchObject({ url: kept, isExact })
@@ -52,6 +58,9 @@ describe('the stored request', () => {
     '/share/9f8ab3c4-0d1e-4f6a-8b7c-5d4e3f2a1b0c',
     '/users/ada@example.org',
     '/reset/kQzXwBnMpLrTyUvA',
+    '/s/kQzXwPmnRtaB',
+    '/s/Xk3p9Q',
+    '/s/correct-horse-battery-staple',
     '/a;jsessionid=1'
   ])('does not exist for %s', url => expect(toStrangerRequest({ ...read, url })).toBeUndefined())
 
@@ -128,13 +137,13 @@ describe('after a restart, a program', () => {
     connect: () => Promise.resolve(connect((server.address() as AddressInfo).port, '127.0.0.1'))
   })
 
-  async function upgrade(running: Page, next: RequestListener, url = '/letters'): Promise<string[]> {
+  async function upgrade(running: Page, next: RequestListener, url = '/letters', isRepair = false): Promise<string[]> {
     const table = new PrivateRouteTable(() => undefined)
     const before = await startListener({ program: serve(running), sample: new RecentReadSampler(() => 0, table) })
     await before.ask(`GET ${url}`, { cookie: 'id=ada' })
     const strangers = new RecentReadSampler(() => 0, restart(table)).strangers()
     expect(strangers).toHaveLength(1)
-    return replay(strangers, toTarget(before), toTarget(await startListener({ program: next })))
+    return replay(strangers, toTarget(before), toTarget(await startListener({ program: next })), isRepair)
   }
 
   it.each<[string, unknown]>([
@@ -144,6 +153,13 @@ describe('after a restart, a program', () => {
     ['a page', html(`<p>${letters[0]}</p>`)]
   ])('is caught if it shows %s to strangers', async (_, body) => {
     expect(await upgrade([401, 'no'], serve([200, body]))).toEqual(['exposed GET /letters'])
+  })
+
+  it.each([
+    [404, []],
+    [403, ['exposed GET /letters']]
+  ])('may repair a route that the running release has lost, but not open one: %i', async (status, expected) => {
+    expect(await upgrade([status, ''], serve([200, letters], true), '/letters', true)).toEqual(expected)
   })
 
   it.each([302, 403, 404])('is caught if the running release has refused with %i', async status => {

@@ -115,7 +115,7 @@ async function replayOnCopy(init: QueryReplayInit, folder: string, isBackfilled:
     init.onProgress({ stage: 'replaying recent requests' })
     return withMutedHost({ ...init, plan: serving }, copy, 'running', async host => {
       const result = await work(toReplayTarget(host))
-      if (!isBackfilled) refusals = await recordRefusals(strangers, toReplayTarget(host), pace)
+      if (!isBackfilled) refusals = await recordRefusals(strangers, toReplayTarget(host), pace, init.isRepair)
       return result
     })
   }

@@ -97,7 +97,7 @@ async function recordResponses(init: RehearsalContext): Promise<OldReleaseBaseli
   const withRefusals = <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean): Promise<T> =>
     onCopy(init.counts !== undefined)(async target => {
       const result = await work(target)
-      refusals = await recordRefusals(strangers, target, pace)
+      refusals = await recordRefusals(strangers, target, pace, init.isRepair)
       return result
     }, isFresh)
   const learning = recordReplayBaselines(sample, withRefusals, pace, (read, cause) => causes.set(read, cause))
