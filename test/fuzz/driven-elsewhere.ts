@@ -43,6 +43,7 @@ export const fuzzExemptions: Readonly<Record<string, string>> = {
   'program:readTextOrEmpty': 'returns a text of the machine unchanged',
   'simulator-runtime:decodeRecordFields': 'decodeValue, which is tested, without its error',
   'program:openStateRecordForSwitch': opens,
+  'simulator-runtime:parseValue': 'maybeParseJson, with the text itself as the fallback',
   'simulator-runtime:openStateDatabase': opens,
   'simulator-runtime:openStateCopy': opens,
   'simulator-runtime:decodeEarlierCalls': 'a field of decodeTimer and decodeOutboxCall, which are tested',

@@ -88,7 +88,11 @@ export function runtimeDecoders(): readonly Decoder[] {
     {
       name: 'line of the counter',
       covers: ['program:parseCounterOutputLine'],
-      seeds: [Buffer.from('{"kind":"rows","name":"data/app.db","tables":[{"name":"a","rows":3,"parents":["b"]}]}')],
+      seeds: [
+        Buffer.from(
+          '{"kind":"rows","name":"data/app.db","tables":[{"name":"a","rows":3,"parents":["b"],"columns":[]}]}'
+        )
+      ],
       decode: bytes => parseCounterOutputLine(Buffer.from(bytes).toString())
     },
     {

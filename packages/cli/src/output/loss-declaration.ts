@@ -5,12 +5,16 @@ import type { WhyReport } from '@instar/node/control'
 
 type Losses = NonNullable<WhyReport['losses']>
 
+const untypedAdvice =
+  'For a class, the name entries covers all data outside collections. instar status at that peer has narrower names.'
+
 /** Lists every loss that stops a version at a peer. */
 export function formatLosses(losses: Losses): string[] {
   return [...Map.groupBy(losses, each => each.version)].flatMap(([version, all]) => [
     '',
     `v${version} loses this data on a copy:`,
-    ...all.map(each => `  ${each.text}`)
+    ...all.map(each => `  ${each.text}`),
+    ...(all.some(each => each.name === 'entries') ? [untypedAdvice] : [])
   ])
 }
 
