@@ -54,7 +54,8 @@ export const call = async (peer: LocalPeer, method: string, ...args: string[]) =
 export async function release(name: string, ...options: string[]): Promise<void> {
   version++
   const places = ['--keys', network.keysDirectory, '-o', join(network.directory, `v${version}`)]
-  const words = ['release', await moduleOf(name), ...places, '--yes', '--no-wait']
+  // These faults are meant for the peers, so the check must not stop them before signing.
+  const words = ['release', await moduleOf(name), ...places, '--yes', '--no-wait', '--no-check']
   const { code, err } = await instar(peers[0]!, ...words, '--probation', '1s', ...options)
   expect(code, err).toBe(0)
 }

@@ -96,6 +96,8 @@ test('the plan of the rename fits a screen, and only --verbose shows hashes', as
     plan
       .trimEnd()
       .split('\n')
+      // A terminal shows the progress in one line.
+      .filter(line => !line.startsWith('Checking: '))
       .reduce((rows, line) => rows + Math.max(1, Math.ceil(line.length / 80)), 0)
   ).toBeLessThanOrEqual(24)
   expect(await instar('release src/upgrade-from-v1.ts --dry-run --verbose')).toMatch(/bundle [0-9a-f]{64}/)
