@@ -135,6 +135,8 @@ test(
         .toContain(`instar service grant add ${grant}`)
       await author.succeed(`service grant add ${grant}`)
     }
+    await peer.until('has no verdict', ({ versions }) => /network or devices/.test(versions.at(-1)?.doubt ?? ''))
+    await peer.control.approve(2)
     await untilRunsVersion(peer, 2)
     expect(await author.fail(2, 'service grant remove probe network')).toContain('first run `instar peer stop`')
     expect(await sh(peer, `${addLink}; cat /data/net`)).toBe(`added\n${readlinkSync('/proc/self/ns/net')}`)

@@ -98,6 +98,8 @@ async function upgrade({ server, author, peer }: World): Promise<void> {
   await waitsFor('the user app does not own the table locked')
   // The ownership check finds only the table. The peer notices the function `locked` only when it tests a restore.
   asAdministrator('drop table locked')
+  await peer.until('has no verdict', ({ versions }) => /could not be copied/.test(versions.at(-1)?.doubt ?? ''))
+  await peer.control.approve(2)
   await peer.until('does not switch', ({ host }) => host.lastError?.includes('would fail to restore') === true)
   expect(await fetchJson(peer, '/')).toBe('first')
   asAdministrator('drop function locked')
