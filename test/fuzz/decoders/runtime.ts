@@ -90,7 +90,7 @@ export function runtimeDecoders(): readonly Decoder[] {
       covers: ['program:parseCounterOutputLine'],
       seeds: [
         Buffer.from(
-          '{"kind":"rows","name":"data/app.db","tables":[{"name":"a","rows":3,"parents":["b"],"columns":[]}]}'
+          '{"kind":"database","name":"data/app.db","stamp":"1","tables":[{"name":"a","rows":3,"parents":["b"],"columns":[]}]}'
         )
       ],
       decode: bytes => parseCounterOutputLine(Buffer.from(bytes).toString())
