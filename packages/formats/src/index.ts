@@ -347,7 +347,6 @@ export {
   describeFinding,
   describeFindings,
   type Finding,
-  createUncountedFinding,
   type FindingKind,
   createUntestedFinding,
   isBlockingFinding,

@@ -5,7 +5,7 @@ import {
   acceptFindings,
   chainIdPrefixOf,
   type ClassLineage,
-  createUncountedFinding,
+  createUntestedFinding,
   type DataCount,
   type DataCountRequest,
   findClassUpgrade,
@@ -193,5 +193,5 @@ export function findLastDataCount(
   if (!serviceTraitsOf(upgrade).hasOwnRelease && (upgrade?.transform ?? 'none') === 'none') return undefined
   const isRevert = versionEntryOf(log, version).descriptor.reverts !== undefined
   const cause = isRevert ? 'a revert waits for no count' : (passed?.unrehearsed?.result ?? 'no rehearsal has run')
-  return { version, counted: {}, findings: [createUncountedFinding('inapplicable', '', cause)] }
+  return { version, counted: {}, findings: [createUntestedFinding('count', 'inapplicable', '', cause)] }
 }

@@ -80,7 +80,7 @@ export async function recordReplayBaselines(
   pace: ReplayTiming,
   onLeftOut?: OnLeftOut
 ): Promise<ReadRequestBaseline[]> {
-  // A pass that ends early tells nothing about its other requests.
+  // If the running release stops responding, the pass ends, and its unsent requests keep this cause.
   for (const read of sample) onLeftOut?.(read, 'hangs')
   for (let [reads, attempt] = [sample, 1]; ; attempt++) {
     const { baselines, harmful } = await withRunning(

@@ -20,7 +20,7 @@ export function findConvertedColumns(loss: Values, siblings: readonly Values[], 
   const countGained = (each: Values): number => countUnusualCells(each, each.table.next.rows)
   const [needed, available] = [countLost(loss), sum(siblings.map(countLost))]
   if (needed === 0) return gains.filter(each => each.cells === loss.cells && countGained(each) <= available).slice(0, 1)
-  // A column that tells more rows apart than all lost columns together has another source.
+  // A conversion cannot add variety. So skip a new column that varies in more cells than all lost columns together.
   const parts = gains.filter(each => countGained(each) > 0 && countGained(each) <= slack * available)
   const combinations = parts.reduce((product, each) => product * countStates(each.column, each.table.next.rows), 1)
   const states = Math.min(countStates(loss.column, loss.table.old.rows), loss.cells + 1)

@@ -139,22 +139,12 @@ export function createUntestedFinding(
   return { check, subject, result: cause, ...(hint !== undefined && { hint }) }
 }
 
-/** Reports that the count has not compared some data; see {@link createUntestedFinding}. */
-export function createUncountedFinding(
-  kind: 'inapplicable' | 'undecided',
-  subject: string,
-  cause: string,
-  hint?: string
-): Finding {
-  return createUntestedFinding('count', kind, subject, cause, hint)
-}
-
 /** Whether a finding says that a check does not apply or has no verdict. */
 export function isUntestedFinding(finding: Finding): boolean {
   return ['inapplicable', 'undecided'].includes(ruleOf(finding).kind)
 }
 
-/** Whether a finding is a failure that nobody has accepted. */
+/** Whether a finding is a failure without an approval, a resume or a declaration that accepts it. */
 export function isOpenFailure(finding: Finding): boolean {
   return isBlockingFinding(finding) && ruleOf(finding).kind === 'failure'
 }

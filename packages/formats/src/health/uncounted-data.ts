@@ -1,7 +1,7 @@
 // Turns the parts that a count has left out into findings. No such part passes silently.
 
 import { toDisplayName } from './data-count.js'
-import { createUncountedFinding, type Finding } from './findings.js'
+import { createUntestedFinding, type Finding } from './findings.js'
 import { isInGap, type DataInventory, type InventoryGap } from './inventory.js'
 import { listTables } from './table-pairs.js'
 import { nameSuggestsTemporaryData } from './temporary-data.js'
@@ -32,5 +32,11 @@ export function describeUncountedData(before: DataInventory, after: DataInventor
 }
 
 function describeGap({ kind, name, cause, remedy }: InventoryGap): Finding {
-  return createUncountedFinding(kind === 'undecided' ? kind : 'inapplicable', toDisplayName(name), cause, remedy)
+  return createUntestedFinding(
+    'count',
+    kind === 'undecided' ? kind : 'inapplicable',
+    toDisplayName(name),
+    cause,
+    remedy
+  )
 }

@@ -40,7 +40,7 @@ export class PrivateRouteTable {
     if (request === undefined) return
     const entry = this.#routes.use(route, () => ({ request, atMs }))
     if (isOld) entry.atMs = atMs
-    // An exact request tells more, because more responses to it are refusals.
+    // Prefer an exact request, because a redirect or a 404 counts as a refusal only for such a request.
     const isBetter = request.isExact === entry.request.isExact ? isOld : request.isExact
     if (known !== undefined && (!isBetter || isSameJson(entry.request, request))) return
     entry.request = request

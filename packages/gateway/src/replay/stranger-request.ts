@@ -1,6 +1,6 @@
 // Reduces a logged-in caller's read to a request that a stranger could guess. The peer stores such requests, so they must contain no secret.
 //
-// Nobody can tell a long id from a token, or a word from a password. So the rules list what stays, and everything else goes:
+// The peer cannot distinguish a long id from a token, or a word from a password. So it stores only the parts on this allowlist:
 //
 // - A path keeps names of up to three words, and short numbers. A path with another part, such as a UUID, is not kept.
 // - A query string keeps only short numbers, and none whose name suggests a secret.

@@ -79,7 +79,7 @@ export class Engine {
   }
 
   /**
-   * Notes that the process runs, and tells the core if it has been suspended since the last note. After the first call, call it every
+   * Records a heartbeat. A long gap since the previous one is reported to the core as a suspension. After the first call, call it every
    * second. The monotonic clock does not reveal a suspension: it keeps running on macOS, in a paused container, and after SIGSTOP.
    */
   beat(): void {

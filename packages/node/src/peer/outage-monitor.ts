@@ -21,7 +21,7 @@ export interface OutageMonitorInit {
 
 const checkEveryMs = 1000
 
-/** Tells the core when a running service cannot take calls, and when it can again. The core stops its serving clock meanwhile (§15). */
+/** Reports the start and the end of each outage of a running service to the core. The core stops its serving clock meanwhile (§15). */
 export class OutageMonitor {
   readonly #init: OutageMonitorInit
   #reported: ReportedOutage | undefined

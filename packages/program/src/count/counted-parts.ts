@@ -4,7 +4,7 @@
 import { existsSync } from 'node:fs'
 import {
   createLossFinding,
-  createUncountedFinding,
+  createUntestedFinding,
   listFolderVolumes,
   listProgramProcesses,
   type Finding,
@@ -63,7 +63,7 @@ export async function findAbandonedDatabases(upgrade: UpgradeCountContext): Prom
   const roots = await listRootsWithDatabases(upgrade, upgrade.old)
   return roots.flatMap(({ name, root, databases }) =>
     databases === undefined
-      ? createUncountedFinding('inapplicable', name, 'its files cannot be read')
+      ? createUntestedFinding('count', 'inapplicable', name, 'its files cannot be read')
       : databases
           .filter(({ path }) => !isVisibleInRoot(upgrade.next, root, path))
           .map(({ path, bytes }) =>

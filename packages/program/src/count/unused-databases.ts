@@ -5,7 +5,7 @@
 import { posix } from 'node:path'
 import {
   backupPath,
-  createUncountedFinding,
+  createUntestedFinding,
   nameSuggestsTemporaryData,
   toOneLine,
   type DatabaseInventory,
@@ -86,7 +86,7 @@ export function findUnusedDatabases(before: DataInventory, after: DataInventory)
 /** Reports that the count proves nothing about these unused databases. */
 export function describeUnusedDatabases(names: readonly string[]): Finding[] {
   return names.map(name =>
-    createUncountedFinding('inapplicable', shorten(name), 'the peer has not seen the new release use it')
+    createUntestedFinding('count', 'inapplicable', shorten(name), 'the peer has not seen the new release use it')
   )
 }
 

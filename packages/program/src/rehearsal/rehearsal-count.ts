@@ -9,7 +9,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import {
   compareInventories,
-  createUncountedFinding,
+  createUntestedFinding,
   formatDuration,
   InstarError,
   isDeclaredLoss,
@@ -83,12 +83,14 @@ const settleDelayMs = 1000
 const firstStartWaitMs = 2000
 /** The most times that the control is repeated while the old release is still deleting from the data in question. */
 const extraControlsMax = 2
-const unfinishedStart = createUncountedFinding(
+const unfinishedStart = createUntestedFinding(
+  'count',
   'inapplicable',
   'later changes in the first start',
   'a service has no health check'
 )
-const failedRestart = createUncountedFinding(
+const failedRestart = createUntestedFinding(
+  'count',
   'inapplicable',
   'the second start',
   'the new release does not start a second time on the copy'
@@ -323,7 +325,7 @@ export async function reportUncountedData(init: RehearsalContext, isSkipped: boo
   if (init.counts === undefined) return undefined
   const upgrade = toCountedUpgrade(init)
   const gaps = isSkipped ? [] : (await listFoldersToCount(upgrade, 'before')).gaps
-  const uncounted = gaps.map(({ name, cause }) => createUncountedFinding('inapplicable', name, cause))
+  const uncounted = gaps.map(({ name, cause }) => createUntestedFinding('count', 'inapplicable', name, cause))
   const findings = limitFindings([...(await findAbandonedDatabases(upgrade)), ...uncounted], init.counts.declared)
   return isSkipped && findings.length === 0 ? undefined : { counted: {}, findings }
 }

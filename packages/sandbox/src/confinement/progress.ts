@@ -23,7 +23,7 @@ export function enableProgressRecord(isEnabled = true): void {
   isRecorded = isEnabled
 }
 
-/** Tells the supervisor that this process makes progress, and whose code runs next. Does nothing in a process without a supervisor. */
+/** Writes a heartbeat for the supervisor, with the version and the method that run next. Does nothing in a process without a supervisor. */
 export function noteProgress(version = 0, method = ''): void {
   if (isRecorded) writeSync(progressDescriptor, `${++count}\n${version}\n${method.slice(0, 200)}\n`, 0)
 }

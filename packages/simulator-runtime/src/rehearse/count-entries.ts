@@ -6,7 +6,7 @@
 
 import {
   createLossFinding,
-  createUncountedFinding,
+  createUntestedFinding,
   limitFindings,
   type DataCount,
   type DataCountRequest,
@@ -72,13 +72,14 @@ async function runWhileProgressing<T>(init: EntryCountInit, work: (onProgress: (
 
 function describeFailure(error: unknown): Finding {
   return error instanceof StalledCountError
-    ? createUncountedFinding(
+    ? createUntestedFinding(
+        'count',
         'undecided',
         '',
         'the count made no progress',
         'Check that the disk responds, and that `map` always ends.'
       )
-    : createUncountedFinding('undecided', '', 'the copy could not be read', 'Check the disk of this peer.')
+    : createUntestedFinding('count', 'undecided', '', 'the copy could not be read', 'Check the disk of this peer.')
 }
 
 async function findLosses(
@@ -112,7 +113,7 @@ async function findLosses(
   const ofFields = await findLostFields(compared, types, { old: scanState(old), new: scanOutput() }, init.declared)
   const cause = '`map` throws for some entries that are newer than the twin'
   const uncounted =
-    run?.isIncomplete?.() === true ? [createUncountedFinding('inapplicable', untypedSubject, cause)] : []
+    run?.isIncomplete?.() === true ? [createUntestedFinding('count', 'inapplicable', untypedSubject, cause)] : []
   return {
     counted: { entries: entries + (inPlace?.checked.entries ?? 0) },
     findings: [...describeLosses(losses, transformed), ...ofFields, ...uncounted]

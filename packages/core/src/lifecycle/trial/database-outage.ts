@@ -17,7 +17,7 @@ import type { DatabaseCheckOutcome } from '../../state/input.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
 import { isCheckWaivedByOperator } from '../../state/state.js'
 import { allocateEffectId, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
-import { stableMsOf } from './trial-clock.js'
+import { computeStablePeriodMs } from './trial-clock.js'
 import { appendTrialEntry } from './trial-journal.js'
 import { endFailedTrial, restartTrialChecks } from './trial.js'
 
@@ -37,7 +37,7 @@ export function maybeCheckDatabases(context: StepContext): void {
   if (!serviceTraitsOf(upgrade).hasDatabases || check.effect !== undefined) return
   const { off, idleCommitMs } = resolveTrialHealthPolicy(state, running)
   if (off || isCheckWaivedByOperator(progress, 'health') || host.status !== 'up' || trial.outage !== undefined) return
-  const stableMs = stableMsOf(state, progress)
+  const stableMs = computeStablePeriodMs(state, progress)
   const endMs = Math.max(progress.stableSinceMs + stableMs, trial.begunMs + idleCommitMs)
   if (check.silent === undefined && servingMs(state, now) >= endMs) return
   const everyMs = check.silent === undefined ? Math.max(stableMs, idleCommitMs) / checksPerTrial : 0

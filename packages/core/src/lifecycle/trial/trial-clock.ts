@@ -26,7 +26,7 @@ export function findTrialOutageWait(state: PeerState, progress: VersionProgress,
 }
 
 /** Returns how long a version must serve without a fault before its commit. */
-export function stableMsOf(state: PeerState, progress: VersionProgress): number {
+export function computeStablePeriodMs(state: PeerState, progress: VersionProgress): number {
   return (
     (findRollOutSettings(state, progress)?.stableMs ?? 0) +
     resolveHealthPolicyForVersionOrUpdate(state, progress).waitMs

@@ -45,7 +45,7 @@ import {
 } from './rollback.js'
 import { acceptFailingRoute, countInconclusiveTime } from './health-signals.js'
 import { findOutageWait } from '../../hosting/outage-wait.js'
-import { findTrialOutageWait, stableMsOf, trialClockMs, wakeAtTrialTime } from './trial-clock.js'
+import { findTrialOutageWait, computeStablePeriodMs, trialClockMs, wakeAtTrialTime } from './trial-clock.js'
 import { toWaitOfOtherStep, type Wait } from '../../state/wait.js'
 
 /**
@@ -112,7 +112,7 @@ export function evaluateTrial(context: StepContext, progress: VersionProgress, w
   const cause = findRollOutSettings(state, progress) === undefined || isKept ? undefined : evaluateHealth(watch, policy)
   if (cause !== undefined) failTrial(context, progress, cause)
   if (progress.phase !== 'trial' || findFailedTrialWait(state, progress, watch, now) !== undefined) return
-  wakeAtTrialTime(context, progress, progress.stableSinceMs + stableMsOf(state, progress))
+  wakeAtTrialTime(context, progress, progress.stableSinceMs + computeStablePeriodMs(state, progress))
   const missing = findLocalCommitWait(state, progress, watch, now)
   if (missing === undefined && findInconclusiveReason(progress) !== undefined && !watch.wasInTime) {
     watch.wasInTime = true
@@ -174,7 +174,7 @@ function findMissingEvidence(
   watch: TrialMonitor,
   clockMs: number
 ): Wait | undefined {
-  const stableMs = stableMsOf(state, progress)
+  const stableMs = computeStablePeriodMs(state, progress)
   if (clockMs < progress.stableSinceMs + stableMs)
     return { code: 'trial', reason: `its trial must last ${formatDuration(stableMs)} before the commit` }
   if (findRollOutSettings(state, progress) === undefined || isCheckWaivedByOperator(progress, 'health'))

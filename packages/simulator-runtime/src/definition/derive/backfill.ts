@@ -1,5 +1,5 @@
 // A backfill is an `up` that computes a value which an entry has never stored. A read shows the default of such a field, so only the
-// stored form tells a backfill from an overwritten value.
+// stored form distinguishes a backfill from an overwritten value.
 
 import { isObjectWithFields, type PlainObject } from './values.js'
 
